@@ -75,28 +75,19 @@ pub struct TlsPort {
 impl TlsPort {
     pub fn new() -> Outcome<Self> {
         let (port, certificates) = (Port::reserve()?, Certificates::new("test"));
-        let [authority, certificate, key] = certificates.paths();
-        let values = [port.number().to_string(), authority, certificate, key];
+        let [ca, certificate, key] = certificates.paths();
+        let values = [port.number().to_string(), ca, certificate, key];
         Ok(Self { port, values, _certificates: certificates })
     }
 
     pub fn server_options(&self) -> [&str; 8] {
-        let [port, authority, certificate, key] = &self.values;
-        [
-            "--tls-port",
-            port,
-            "--tls-ca-cert-file",
-            authority,
-            "--tls-cert-file",
-            certificate,
-            "--tls-key-file",
-            key,
-        ]
+        let [port, ca, certificate, key] = &self.values;
+        ["--tls-port", port, "--tls-ca-cert-file", ca, "--tls-cert-file", certificate, "--tls-key-file", key]
     }
 
     pub fn client_options(&self) -> [&str; 9] {
-        let [port, authority, certificate, key] = &self.values;
-        ["--tls", "-p", port, "--cacert", authority, "--cert", certificate, "--key", key]
+        let [port, ca, certificate, key] = &self.values;
+        ["--tls", "-p", port, "--cacert", ca, "--cert", certificate, "--key", key]
     }
 }
 
@@ -178,7 +169,8 @@ impl Server {
         Ok(Self { process, kind, port, command, directory, _reserved: reserved })
     }
 
-    /// Kills the server and starts it again in the same directory. Returns the time from its start until it has loaded its snapshot.
+    /// Kills the server and starts it again in the same directory. Returns the time from its start until it
+    /// has loaded its snapshot.
     pub fn restart(&mut self) -> Outcome<Duration> {
         self.process.kill();
         let began = std::time::Instant::now();
@@ -220,7 +212,8 @@ impl Server {
         ticks_of(self.process.id(), OWN_TICKS)
     }
 
-    /// Waits until no thread runs, and returns [`Self::cpu`]. The kernel's figure for a running thread is up to a tick old.
+    /// Waits until no thread runs, and returns [`Self::cpu`]. The kernel's figure for a running thread is up
+    /// to a tick old.
     pub fn cpu_at_rest(&self) -> Outcome<Duration> {
         let began = Instant::now();
         // The name of a thread can contain anything. The state follows it.

@@ -10,7 +10,7 @@ use super::server::Core;
 use super::{Size, median};
 use shoal_client::Client;
 use shoal_harness::Outcome;
-use shoal_protocol::slot::tag_of_slot;
+use shoal_protocol::slot::hash_tag_of_slot;
 
 const CLIENTS: u16 = 50;
 const HALF: u16 = 8192;
@@ -77,7 +77,7 @@ pub fn measure(binary: &str, size: Size) -> Outcome<Vec<Row>> {
 
 /// One key of each shard, in slots that no other client uses.
 fn keys_of(client: u16) -> [String; 2] {
-    [client, HALF + client].map(|slot| format!("{{{}}}", tag_of_slot(slot).escape_ascii()))
+    [client, HALF + client].map(|slot| format!("{{{}}}", hash_tag_of_slot(slot).escape_ascii()))
 }
 
 /// The CPU time for about `count` pairs of commands.

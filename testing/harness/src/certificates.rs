@@ -24,20 +24,20 @@ impl Certificates {
 
     /// The files of the authority, the certificate and the key.
     pub fn paths(&self) -> [String; 3] {
-        let MadeFiles { authority, certificate, key } = &self.files;
-        [authority, certificate, key].map(|path| path.to_string_lossy().into_owned())
+        let MadeFiles { ca, certificate, key } = &self.files;
+        [ca, certificate, key].map(|path| path.to_string_lossy().into_owned())
     }
 
     /// The lines for the configuration of a server.
     pub fn lines(&self) -> String {
-        let [authority, certificate, key] = self.paths();
-        format!("tls-ca-cert-file {authority}\ntls-cert-file {certificate}\ntls-key-file {key}")
+        let [ca, certificate, key] = self.paths();
+        format!("tls-ca-cert-file {ca}\ntls-cert-file {certificate}\ntls-key-file {key}")
     }
 
     /// The options for `redis-cli`.
     pub fn options(&self) -> Vec<String> {
-        let [authority, certificate, key] = self.paths();
-        let words = ["--tls", "--cacert", &authority, "--cert", &certificate, "--key", &key];
+        let [ca, certificate, key] = self.paths();
+        let words = ["--tls", "--cacert", &ca, "--cert", &certificate, "--key", &key];
         words.map(str::to_owned).to_vec()
     }
 

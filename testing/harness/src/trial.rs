@@ -1,4 +1,5 @@
-//! TLS for a tool that starts its own servers and proxies. Without [`encrypt`], the other functions choose plain connections.
+//! TLS for a tool that starts its own servers and proxies. Without [`encrypt`], the other functions choose
+//! plain connections.
 
 use shoal_tls::{MadeFiles, Tls, make_certificates};
 use std::path::Path;
@@ -27,8 +28,8 @@ pub fn server_options(port: u16) -> Vec<String> {
 /// The options of `shoal cli`.
 pub fn client_options() -> Vec<String> {
     let Some(files) = FILES.get() else { return Vec::new() };
-    let [authority, certificate, key] = files.directives().map(|(_, path)| path);
-    ["--tls", "--cacert", &authority, "--cert", &certificate, "--key", &key].map(str::to_owned).to_vec()
+    let [ca, certificate, key] = files.directives().map(|(_, path)| path);
+    ["--tls", "--cacert", &ca, "--cert", &certificate, "--key", &key].map(str::to_owned).to_vec()
 }
 
 /// The lines for a pool in `proxy.toml`.

@@ -102,7 +102,7 @@ pub fn key_slot(key: &[u8]) -> u16 {
 }
 
 /// Three letters or digits that hash to a slot, which is below [`SLOT_COUNT`].
-pub fn tag_of_slot(slot: u16) -> [u8; 3] {
+pub fn hash_tag_of_slot(slot: u16) -> [u8; 3] {
     static TAGS: LazyLock<Vec<[u8; 3]>> = LazyLock::new(|| {
         let letters = || (b'0'..=b'z').filter(u8::is_ascii_alphanumeric).rev();
         let mut tags = vec![[0; 3]; usize::from(SLOT_COUNT)];
@@ -123,7 +123,7 @@ mod tests {
     #[test]
     fn every_slot_has_a_tag() {
         for slot in 0..SLOT_COUNT {
-            let tag = tag_of_slot(slot);
+            let tag = hash_tag_of_slot(slot);
             assert!(key_slot(&tag) == slot && tag.iter().all(u8::is_ascii_alphanumeric), "{slot}");
         }
     }

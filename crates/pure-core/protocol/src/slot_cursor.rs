@@ -4,7 +4,7 @@
 //! whose hash tag leads it to the owner of the slot. The reply then has a number too.
 
 use crate::number::parse_cursor;
-use crate::slot::{SLOT_COUNT, tag_of_slot};
+use crate::slot::{SLOT_COUNT, hash_tag_of_slot};
 
 const SLOT_BITS: u32 = SLOT_COUNT.ilog2();
 const ORIGIN_BITS: u32 = 13;
@@ -70,7 +70,7 @@ impl SlotCursor {
     }
 
     fn word(self) -> String {
-        format!("{MARK}{{{}}}-{}", tag_of_slot(self.slot).escape_ascii(), self.number())
+        format!("{MARK}{{{}}}-{}", hash_tag_of_slot(self.slot).escape_ascii(), self.number())
     }
 }
 

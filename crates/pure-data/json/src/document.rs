@@ -77,17 +77,17 @@ impl ModuleValue for Document {
         stored::rebuild(key, self.root(), write)
     }
 
-    fn save(&self, _key: &[u8], fields: &mut FieldWriter<'_>) {
+    fn save(&self, _key: &[u8], stored: &mut FieldWriter<'_>) {
         let mut length = 0;
         Writer::write_pieces(self.root(), PIECE_BYTES, &mut |piece| {
             length += piece.len();
             // Each piece before the last one is longer than the limit, so this is the whole text.
             if length <= PIECE_BYTES {
-                fields.text(piece);
+                stored.text(piece);
             }
         });
         if length > PIECE_BYTES {
-            fields.text_in_pieces(length, |write| Writer::write_pieces(self.root(), PIECE_BYTES, write));
+            stored.text_in_pieces(length, |write| Writer::write_pieces(self.root(), PIECE_BYTES, write));
         }
     }
 }
@@ -115,19 +115,19 @@ impl FlatValue for Document {
     }
 }
 
-/// The order of members does not count. After the same deletion, Redis has another order than Shoal.
+/// The order of fields does not count. After the same deletion, Redis has another order than Shoal.
 fn hash_value(node: Node<'_>, hash: &mut Sha1) {
     hash.update(&[node.kind() as u8]);
     match (node.kind(), node.0) {
         (Kind::Object, _) => {
-            let mut members = Digest::default();
+            let mut fields = Digest::default();
             for child in node.children() {
-                let mut member = Sha1::new();
-                hash_text(child.name, &mut member);
-                hash_value(child.node, &mut member);
-                members.0.iter_mut().zip(member.digest().bytes()).for_each(|(byte, other)| *byte ^= other);
+                let mut field = Sha1::new();
+                hash_text(child.name, &mut field);
+                hash_value(child.node, &mut field);
+                fields.0.iter_mut().zip(field.digest().bytes()).for_each(|(byte, other)| *byte ^= other);
             }
-            hash.update(&members.0);
+            hash.update(&fields.0);
         }
         (Kind::Array, _) => {
             hash.update(&(node.count() as u64).to_le_bytes());

@@ -10,7 +10,7 @@ pub const DEPTH_MAX: usize = 128;
 pub const STORED_DEPTH_MAX: usize = 512;
 /// No command lets the memory of a document grow beyond this.
 pub const DOCUMENT_MAX_BYTES: usize = 512 << 20;
-/// The names of one group of members must fit into offsets of 32 bits.
+/// The names of one group of fields must fit into offsets of 32 bits.
 pub const NAME_MAX_BYTES: usize = 128 << 20;
 pub const PATH_MAX_BYTES: usize = 1 << 20;
 /// The depth of filters, parentheses and arguments of functions.

@@ -273,7 +273,7 @@ fn stored_graphs_are_not_data_while_they_load() {
 }
 
 #[test]
-fn a_temporary_index_outlives_its_first_scan() {
+fn a_temporary_index_outlives_its_initial_indexing() {
     let mut fixture = fixture(Layout::Single, "HSET a t x");
     (0..3000).for_each(|n| run(&mut fixture, &format!("HSET d{n} t x")));
     run(&mut fixture, "FT.CREATE i TEMPORARY 1 SCHEMA t TAG");

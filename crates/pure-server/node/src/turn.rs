@@ -569,7 +569,7 @@ impl Node {
         });
     }
 
-    /// Continues with the commands that have waited for a name server.
+    /// Continues with the commands that have waited for a DNS server.
     pub fn lookup_ended(&mut self) {
         self.base.resume_deferred();
     }

@@ -59,7 +59,8 @@ impl ScriptName {
     }
 }
 
-/// Checks the rights of a script's user, and the script's promise to only read. `caller_line` is for the log.
+/// Checks the permissions of a script's user, and the script's promise to only read. `caller_line` is for the
+/// log.
 pub fn check_permission(
     core: &mut ClientCore,
     now: Now,

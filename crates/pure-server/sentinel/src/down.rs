@@ -76,7 +76,7 @@ impl Group {
         if silent_ms > limit_ms {
             return Some(format!("no valid reply to PING for {silent_ms} ms"));
         }
-        if link.is_stranger {
+        if link.is_unrelated {
             return Some("another Sentinel has its address".to_owned());
         }
         if *member != Instance::Master {
@@ -211,7 +211,7 @@ impl Group {
         let Some([is_down, leader, epoch]) = value.as_elements() else { return };
         let Some(peer) = self.peers.get_mut(id) else { return };
         // One Sentinel must not vote under two IDs.
-        if common.links.get(peer.link).is_some_and(|link| link.is_stranger) {
+        if common.links.get(peer.link).is_some_and(|link| link.is_unrelated) {
             return;
         }
         peer.answered_at = Some(common.now.monotonic);

@@ -51,7 +51,7 @@ impl DatasetIdentity {
     }
 
     /// Whether a server with keys certainly has another dataset than the group's master, although both are
-    /// known. A Sentinel learns the IDs of a stranger if it meets one before its master has a backlog.
+    /// known. A Sentinel learns the IDs of an unrelated node if it meets one before its master has a backlog.
     pub fn has_two_datasets(&self, rival: &Report, master: &Report) -> bool {
         let is_comparable = self.is_conclusive(false)
             && rival.dataset.keeps_prefix
@@ -155,7 +155,7 @@ pub(crate) struct Evidence {
     pub is_conclusive: bool,
     pub is_known_to_other_group: bool,
     /// It follows an address outside the group, or all of its replicas are outside.
-    pub has_only_strangers: bool,
+    pub has_only_unrelated_data: bool,
     /// It follows the master, whose current replication ID is unknown.
     pub follows_unknown_history: bool,
 }
@@ -194,10 +194,10 @@ impl Standing {
         }
         match evidence.before {
             Self::Unknown | Self::Own => {}
-            Self::Foreign if !data.has_keys && !evidence.has_only_strangers => return Self::Lacking,
+            Self::Foreign if !data.has_keys && !evidence.has_only_unrelated_data => return Self::Lacking,
             before => return before,
         }
-        if evidence.has_only_strangers {
+        if evidence.has_only_unrelated_data {
             Self::Foreign
         } else if is_empty {
             Self::Lacking
@@ -224,7 +224,7 @@ impl Standing {
         }
         if evidence.is_known {
             Self::Own
-        } else if evidence.has_only_strangers && !evidence.was_own {
+        } else if evidence.has_only_unrelated_data && !evidence.was_own {
             Self::Foreign
         } else if was_never_linked && (has_no_history || evidence.before == Self::Unproven)
             || evidence.follows_unknown_history

@@ -106,7 +106,7 @@ pub(crate) struct Link {
     /// The other Sentinel reports that it cannot write its file.
     pub cannot_save: bool,
     /// A Sentinel with another ID answers at this address.
-    pub is_stranger: bool,
+    pub is_unrelated: bool,
     /// The user lacks the right to `CLIENT SETINFO`. Further attempts would fill the ACL log.
     pub refuses_introduction: bool,
     pub troubles: Troubles,

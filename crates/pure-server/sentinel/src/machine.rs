@@ -292,7 +292,7 @@ impl Sentinel {
             Asked::Id => {
                 let id = value.as_text().filter(|id| crate::info::is_id(id));
                 let member = owner_of(&mut self.groups, key).map(|(_, member)| member);
-                link.is_stranger = id.is_some_and(|id| member != Some(Instance::Peer(id.into_owned())));
+                link.is_unrelated = id.is_some_and(|id| member != Some(Instance::Peer(id.into_owned())));
             }
             Asked::Introduction => link.refuses_introduction = value.is_error(),
             Asked::Info => self.take_info(key, &value),

@@ -64,7 +64,7 @@ impl Group {
             let mut members = self.replicas.keys().chain([&self.master.address]);
             members.all(|member| common.names.is_same(member, address) == Some(false))
         };
-        let has_only_strangers = match &report.replica.master {
+        let has_only_unrelated_data = match &report.replica.master {
             Some(followed) => is_outside(followed),
             // The replicas of the master may have new addresses.
             None => {
@@ -102,7 +102,7 @@ impl Group {
             is_known,
             is_conclusive,
             is_known_to_other_group,
-            has_only_strangers,
+            has_only_unrelated_data,
             follows_unknown_history,
         };
         let standing = Standing::of(report, evidence);

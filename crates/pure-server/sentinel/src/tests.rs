@@ -408,9 +408,9 @@ fn the_master_under_another_address_does_not_follow_itself() {
     assert!(!fixture.events().contains(&"+convert-to-slave"));
 }
 
-/// The Sentinel has met the stranger `b` at the master's address, before the master `a` had a backlog.
+/// The Sentinel has met the unrelated node `b` at the master's address, before the master `a` had a backlog.
 #[test]
-fn a_replica_of_a_known_stranger_is_not_promoted() {
+fn a_replica_of_a_known_unrelated_node_is_not_promoted() {
     let mut fixture = Fixture::new(1, &[]);
     let mut state = fixture.sentinel.state();
     state.groups.get_mut(GROUP).unwrap().history = vec![id('a'), id('b')];

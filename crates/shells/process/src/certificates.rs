@@ -12,7 +12,7 @@ const DAY_S: i64 = 24 * 3600;
 /// How many days before its end a certificate is mentioned in the log, once a day.
 const WARNING_DAYS: i64 = 30;
 
-const NO_AUTHORITY: &str = "Either tls-ca-cert-file or tls-ca-cert-dir must be specified when tls-cluster, tls-replication \
+const NO_CA: &str = "Either tls-ca-cert-file or tls-ca-cert-dir must be specified when tls-cluster, tls-replication \
                             or tls-auth-clients are enabled!";
 
 /// The certificates of this process. New connections use the ones that were loaded last.
@@ -192,16 +192,16 @@ fn settings(config: &Config) -> Result<Option<Settings>, String> {
         let password = &config.tls_client_key_file_pass;
         identity(&config.tls_client_cert_file, &config.tls_client_key_file, password, "tls-client")?
     };
-    let has_authority = !config.tls_ca_cert_file.is_empty() || !config.tls_ca_cert_dir.is_empty();
+    let has_ca = !config.tls_ca_cert_file.is_empty() || !config.tls_ca_cert_dir.is_empty();
     let checks_others =
         config.tls_auth_clients != AuthClients::No || config.tls_cluster || config.tls_replication;
-    if checks_others && !has_authority {
-        return Err(NO_AUTHORITY.to_owned());
+    if checks_others && !has_ca {
+        return Err(NO_CA.to_owned());
     }
     Ok(Some(Settings {
         server: Some(server),
         client: Some(client),
-        trust: if has_authority {
+        trust: if has_ca {
             Trust::Files { file: config.tls_ca_cert_file.clone(), directory: config.tls_ca_cert_dir.clone() }
         } else {
             // This server checks neither clients nor servers.

@@ -21,9 +21,9 @@ pub fn settings(pool: &PoolConfig) -> Option<Settings> {
     Some(Settings {
         server: if tls.clients { own.clone() } else { None },
         client: own,
-        trust: match tls.authority_file.is_empty() {
+        trust: match tls.ca_file.is_empty() {
             true => Trust::Anyone,
-            false => Trust::Files { file: tls.authority_file.clone(), directory: String::new() },
+            false => Trust::Files { file: tls.ca_file.clone(), directory: String::new() },
         },
         client_certificates: client_certificates(tls.auth_clients),
         ticket_lifetime_s: Some(TICKET_LIFETIME_S),

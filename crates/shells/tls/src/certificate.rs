@@ -36,7 +36,7 @@ impl CertificateFacts {
     }
 }
 
-/// Whether the extended key usage of an authority allows a purpose. As in OpenSSL, "any usage" does not.
+/// Whether the extended key usage of a CA allows a purpose. As in OpenSSL, "any usage" does not.
 pub(crate) fn allows(fields: &X509Certificate<'_>, purpose: Purpose) -> bool {
     fields.extended_key_usage().is_ok_and(|usage| {
         usage.is_none_or(|usage| match purpose {
@@ -58,14 +58,14 @@ pub(crate) fn uris(certificate: &CertificateDer<'_>) -> Vec<String> {
 }
 
 /// Whether webpki refuses this certificate, although programs with OpenSSL accept it: it has the old version
-/// 1, or it is the certificate of an authority itself. Many people make such certificates for their servers.
+/// 1, or it is the certificate of a CA itself. Many people make such certificates for their servers.
 pub(crate) fn is_unusual(certificate: &CertificateDer<'_>) -> bool {
     parse(certificate).is_some_and(|parsed| parsed.version() == X509Version::V1 || parsed.is_ca())
 }
 
-/// Whether another extension marks an authority that has no basic constraints.
+/// Whether another extension marks a CA that has no basic constraints.
 /// OpenSSL accepts this at the top of a path.
-pub(crate) fn is_old_authority(fields: &X509Certificate<'_>) -> bool {
+pub(crate) fn is_old_ca(fields: &X509Certificate<'_>) -> bool {
     let mut extensions = fields.extensions().iter().map(|extension| extension.parsed_extension());
     match (fields.basic_constraints(), fields.key_usage()) {
         (Ok(None), Ok(Some(usage))) => usage.value.key_cert_sign(),

@@ -1,6 +1,6 @@
 //! Certificates and keys in PEM files.
 
-use crate::authorities::{Authorities, Authority};
+use crate::cas::{CertificateAuthorities, CertificateAuthority};
 use crate::certificate::{parse, without_trust_settings};
 use crate::{Identity, libcrypto};
 use pkcs8::{EncryptedPrivateKeyInfoRef, SecretDocument};
@@ -21,12 +21,15 @@ const RETIRED_ENDINGS: [&str; 9] =
 ///
 /// # Errors
 /// The text to show.
-pub(crate) fn read_identity(identity: &Identity, authorities: &Authorities) -> Result<CertifiedKey, String> {
+pub(crate) fn read_identity(
+    identity: &Identity,
+    cas: &CertificateAuthorities,
+) -> Result<CertifiedKey, String> {
     let Identity { certificate_file, key_file, key_password } = identity;
     let fail = |reason: String| format!("Failed to load certificate: {certificate_file}: {reason}");
     let chain = read(certificate_file).and_then(|text| certificates(&text)).map_err(fail)?;
     let mut chain: Vec<_> = chain.iter().filter_map(without_trust_settings).collect();
-    authorities.complete(&mut chain, UnixTime::now());
+    cas.complete(&mut chain, UnixTime::now());
     let fail = |reason: String| format!("Failed to load private key: {key_file}: {reason}");
     let key = read(key_file).and_then(|text| key(&text, key_password)).map_err(fail)?;
     let is_pair = chain.first().and_then(parse).is_some_and(|certificate| {
@@ -38,7 +41,7 @@ pub(crate) fn read_identity(identity: &Identity, authorities: &Authorities) -> R
     Ok(CertifiedKey::new(chain, key))
 }
 
-/// Reads the certificates of authorities from a file and from a directory.
+/// Reads the certificates of CAs from a file and from a directory.
 ///
 /// # Errors
 /// The text to show.
@@ -46,13 +49,13 @@ pub(crate) fn read_authorities(
     file: &str,
     directory: &str,
     warnings: &mut Vec<String>,
-) -> Result<Vec<Authority>, String> {
+) -> Result<Vec<CertificateAuthority>, String> {
     let fail = |path: &str, reason: String| {
         format!("Failed to configure CA certificate(s) file/directory: {path}: {reason}")
     };
     let mut found = Vec::new();
     if !file.is_empty() {
-        found = authorities_in(file, warnings).map_err(|reason| fail(file, reason))?;
+        found = cas_in(file, warnings).map_err(|reason| fail(file, reason))?;
     }
     if directory.is_empty() {
         return Ok(found);
@@ -67,7 +70,7 @@ pub(crate) fn read_authorities(
     for path in paths.iter().filter(|path| path.is_file()) {
         let name = path.to_string_lossy();
         // The directory can have other files, such as keys.
-        let mut new = authorities_in(&name, warnings).unwrap_or_default();
+        let mut new = cas_in(&name, warnings).unwrap_or_default();
         new.retain(|new| found.iter().all(|old| old.der != new.der));
         let is_retired = if has_hashes {
             !is_hashed(path)
@@ -93,12 +96,12 @@ fn is_hashed(path: &Path) -> bool {
     })
 }
 
-fn authorities_in(path: &str, warnings: &mut Vec<String>) -> Result<Vec<Authority>, String> {
+fn cas_in(path: &str, warnings: &mut Vec<String>) -> Result<Vec<CertificateAuthority>, String> {
     let text = read(path)?;
     if text.contains("-----BEGIN X509 CRL") {
         warnings.push(format!("The list of revoked certificates in {path} has no effect"));
     }
-    Ok(certificates(&text)?.iter().filter_map(|der| Authority::new(path, der)).collect())
+    Ok(certificates(&text)?.iter().filter_map(|der| CertificateAuthority::new(path, der)).collect())
 }
 
 /// Returns the text of a file, without byte order marks and without spaces at the ends of lines.

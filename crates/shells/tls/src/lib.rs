@@ -10,7 +10,7 @@
 //! trusted one, and host names are not compared. Only the certificates of the system need the right name,
 //! because anyone can get one of them.
 
-mod authorities;
+mod cas;
 mod certificate;
 mod ciphers;
 mod files;

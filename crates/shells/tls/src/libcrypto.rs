@@ -93,23 +93,23 @@ impl Certificate {
         unsafe { has_short_key(self.0.pointer) }
     }
 
-    pub fn is_authority(&self) -> bool {
+    pub fn is_ca(&self) -> bool {
         // SAFETY: the certificate lives.
         unsafe { ffi::X509_check_ca(self.0.pointer) == 1 }
     }
 
-    /// Validates the path to one authority, which need not be a root.
+    /// Validates the path to one CA, which need not be a root.
     /// The caller checks that this one may sign.
     pub fn path_to(
         &self,
-        authority: &Self,
+        ca: &Self,
         configured: &[&Self],
         intermediates: &[Self],
         purpose: Purpose,
         unix_s: i64,
     ) -> Option<Path> {
         let rules: &CStr = if purpose == Purpose::Server { c"ssl_server" } else { c"ssl_client" };
-        let trusted = list([authority])?;
+        let trusted = list([ca])?;
         let untrusted = list(configured.iter().copied().chain(intermediates))?;
         // SAFETY: the context is dropped before the store, the lists and the certificates that it borrows.
         unsafe {
@@ -125,7 +125,7 @@ impl Certificate {
             ffi::X509_STORE_CTX_set_flags(context, ffi::X509_V_FLAG_PARTIAL_CHAIN.unsigned_abs().into());
             ffi::X509_STORE_CTX_set_depth(context, INTERMEDIATES_MAX as c_int);
             ffi::X509_STORE_CTX_set_time_posix(context, 0, unix_s);
-            ffi::X509_STORE_CTX_set_verify_cb(context, Some(excuse_authority));
+            ffi::X509_STORE_CTX_set_verify_cb(context, Some(excuse_ca));
             if ffi::X509_verify_cert(context) != 1 {
                 return None;
             }
@@ -217,8 +217,8 @@ fn list<'a>(certificates: impl IntoIterator<Item = &'a Certificate>) -> Option<O
     }
 }
 
-/// Accepts a topmost authority without basic constraints, which the library does not know as one.
-unsafe extern "C" fn excuse_authority(is_valid: c_int, context: *mut ffi::X509_STORE_CTX) -> c_int {
+/// Accepts a topmost CA without basic constraints, which the library does not know as one.
+unsafe extern "C" fn excuse_ca(is_valid: c_int, context: *mut ffi::X509_STORE_CTX) -> c_int {
     // SAFETY: the library passes its context. It reports these errors only for chains that end in the trusted
     // certificate.
     unsafe {

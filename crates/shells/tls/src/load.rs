@@ -1,6 +1,6 @@
 //! Makes the settings of rustls from files and options.
 
-use crate::authorities::{Authorities, Authority};
+use crate::cas::{CertificateAuthorities, CertificateAuthority};
 use crate::certificate::CertificateFacts;
 use crate::trust::{ClientVerifier, ServerVerifier};
 use crate::{TlsStream, ciphers, files, key_wear, tickets};
@@ -31,7 +31,7 @@ pub enum ClientCertificates {
     Required,
 }
 
-/// The authorities whose certificates are accepted.
+/// The CAs whose certificates are accepted.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Trust {
     /// Those in a file and a directory. One of the paths can be empty.
@@ -72,11 +72,11 @@ pub struct Tls {
     /// Like `server`, but it always demands a certificate.
     bus: Option<Arc<ServerConfig>>,
     pub(crate) client: Arc<ClientConfig>,
-    pub(crate) authorities: Arc<Authorities>,
-    /// The certificates of the server, of the client and of the first authority.
+    pub(crate) cas: Arc<CertificateAuthorities>,
+    /// The certificates of the server, of the client and of the first CA.
     pub server_certificate: Option<CertificateFacts>,
     pub client_certificate: Option<CertificateFacts>,
-    pub authority: Option<CertificateFacts>,
+    pub ca: Option<CertificateFacts>,
     /// Warnings about settings that will not have the wanted effect.
     pub warnings: Vec<String>,
 }
@@ -90,27 +90,27 @@ impl Tls {
         let mut warnings = Vec::new();
         let cipher_suites = ciphers::cipher_suites(&settings.ciphers, &settings.ciphersuites, &mut warnings);
         let provider = Arc::new(CryptoProvider { cipher_suites, ..aws_lc_rs::default_provider() });
-        let authorities = Arc::new(Authorities::new(match &settings.trust {
+        let cas = Arc::new(CertificateAuthorities::new(match &settings.trust {
             Trust::Files { file, directory } => files::read_authorities(file, directory, &mut warnings)?,
             Trust::System => rustls_native_certs::load_native_certs()
                 .certs
                 .iter()
-                .filter_map(|der| Authority::new("", der))
+                .filter_map(|der| CertificateAuthority::new("", der))
                 .collect(),
             Trust::Anyone => Vec::new(),
         }));
         let identity = |identity: &Option<Identity>| {
-            identity.as_ref().map(|identity| files::read_identity(identity, &authorities)).transpose()
+            identity.as_ref().map(|identity| files::read_identity(identity, &cas)).transpose()
         };
         let server = identity(&settings.server)?;
         let client = identity(&settings.client)?;
         let facts = |identity: &Option<Identity>, key: &Option<CertifiedKey>| {
             CertificateFacts::read(&identity.as_ref()?.certificate_file, key.as_ref()?.cert.first()?)
         };
-        let authority = match &settings.trust {
+        let ca = match &settings.trust {
             Trust::Files { .. } => {
-                warnings.extend(authorities.warnings(UnixTime::now()));
-                authorities.facts().next().cloned()
+                warnings.extend(cas.warnings(UnixTime::now()));
+                cas.facts().next().cloned()
             }
             Trust::System | Trust::Anyone => None,
         };
@@ -120,17 +120,17 @@ impl Tls {
             ticket_lifetime_s: None,
             ..settings.clone()
         };
-        let bus = server.clone().and_then(|key| server_config(&for_bus, &provider, key, &authorities).ok());
+        let bus = server.clone().and_then(|key| server_config(&for_bus, &provider, key, &cas).ok());
         Ok(Self {
             bus: bus.map(Arc::new),
             server_certificate: facts(&settings.server, &server),
             client_certificate: facts(&settings.client, &client),
-            authority,
-            client: Arc::new(client_config(settings, &provider, client, &authorities, &mut warnings)?),
+            ca,
+            client: Arc::new(client_config(settings, &provider, client, &cas, &mut warnings)?),
             server: server
-                .map(|key| server_config(settings, &provider, key, &authorities).map(Arc::new))
+                .map(|key| server_config(settings, &provider, key, &cas).map(Arc::new))
                 .transpose()?,
-            authorities,
+            cas,
             warnings,
         })
     }
@@ -139,11 +139,11 @@ impl Tls {
     pub fn expiry_warnings(&self, now_unix_s: i64, days_max: i64) -> Vec<String> {
         let own = self.server_certificate.iter().chain(&self.client_certificate);
         let own = own.map(|facts| (facts, "certificate".to_owned(), "Clients refuse it"));
-        let authorities =
-            self.authorities.facts().filter(|facts| !facts.file.is_empty()).map(|facts| {
+        let cas =
+            self.cas.facts().filter(|facts| !facts.file.is_empty()).map(|facts| {
                 (facts, format!("CA with the serial number {}", facts.serial), "It is not trusted")
             });
-        let warnings = own.chain(authorities).filter_map(|(facts, name, result)| {
+        let warnings = own.chain(cas).filter_map(|(facts, name, result)| {
             match (facts.expires_unix_s - now_unix_s).div_euclid(24 * 3600) {
                 ..0 => Some(format!("The {name} in {} has expired. {result}.", facts.file)),
                 days => {
@@ -167,7 +167,7 @@ impl Tls {
     /// Like [`Tls::accept`], for another node. It needs a certificate even if clients do not.
     ///
     /// # Errors
-    /// The settings have no certificate for a server, or no authority.
+    /// The settings have no certificate for a server, or no CA.
     pub fn accept_node<S: Read + Write>(&self, socket: S) -> io::Result<TlsStream<S>> {
         self.accept_with(self.bus.as_ref(), socket)
     }
@@ -179,7 +179,7 @@ impl Tls {
     ) -> io::Result<TlsStream<S>> {
         let config = config.ok_or_else(|| io::Error::other("the server has no certificate"))?;
         let session = UnbufferedServerConnection::new(Arc::clone(config)).map_err(io::Error::other)?;
-        Ok(TlsStream::new(socket, session.into(), Some(Arc::clone(&self.authorities))))
+        Ok(TlsStream::new(socket, session.into(), Some(Arc::clone(&self.cas))))
     }
 
     /// Begins a connection to a server on a socket. The handshake has not begun.
@@ -200,11 +200,11 @@ fn client_config(
     settings: &Settings,
     provider: &Arc<CryptoProvider>,
     key: Option<CertifiedKey>,
-    authorities: &Arc<Authorities>,
+    cas: &Arc<CertificateAuthorities>,
     warnings: &mut Vec<String>,
 ) -> Result<ClientConfig, String> {
     let verifier = ServerVerifier {
-        authorities: (settings.trust != Trust::Anyone).then(|| Arc::clone(authorities)),
+        cas: (settings.trust != Trust::Anyone).then(|| Arc::clone(cas)),
         has_name: settings.trust == Trust::System,
         algorithms: provider.signature_verification_algorithms,
     };
@@ -232,7 +232,7 @@ fn server_config(
     settings: &Settings,
     provider: &Arc<CryptoProvider>,
     key: CertifiedKey,
-    authorities: &Arc<Authorities>,
+    cas: &Arc<CertificateAuthorities>,
 ) -> Result<ServerConfig, String> {
     let versions = ciphers::versions(&settings.protocols, &mut Vec::new())?;
     let builder = ServerConfig::builder_with_provider(Arc::clone(provider))
@@ -241,12 +241,12 @@ fn server_config(
     let builder = if settings.client_certificates == ClientCertificates::No {
         builder.with_no_client_auth()
     } else {
-        if authorities.facts().next().is_none() {
+        if cas.facts().next().is_none() {
             return Err("No CA certificate is valid".to_owned());
         }
         builder.with_client_cert_verifier(Arc::new(ClientVerifier {
-            authorities: Arc::clone(authorities),
-            subjects: authorities.subjects(),
+            cas: Arc::clone(cas),
+            subjects: cas.subjects(),
             is_mandatory: settings.client_certificates == ClientCertificates::Required,
             algorithms: provider.signature_verification_algorithms,
         }))

@@ -17,8 +17,8 @@ const YEAR_S: u64 = 365 * 24 * 3600;
 /// The files that [`make_certificates`] writes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MadeFiles {
-    /// The certificate of the authority, which clients need.
-    pub authority: PathBuf,
+    /// The certificate of the CA, which clients need.
+    pub ca: PathBuf,
     /// The certificate and the key for servers, nodes and clients.
     pub certificate: PathBuf,
     pub key: PathBuf,
@@ -28,7 +28,7 @@ impl MadeFiles {
     /// The files in a directory, whether they exist or not.
     pub fn within(directory: &Path) -> Self {
         Self {
-            authority: directory.join("ca.crt"),
+            ca: directory.join("ca.crt"),
             certificate: directory.join("server.crt"),
             key: directory.join("server.key"),
         }
@@ -36,12 +36,8 @@ impl MadeFiles {
 
     /// The directives of a server that uses these files, with their values.
     pub fn directives(&self) -> [(&'static str, String); 3] {
-        [
-            ("tls-ca-cert-file", &self.authority),
-            ("tls-cert-file", &self.certificate),
-            ("tls-key-file", &self.key),
-        ]
-        .map(|(name, path)| (name, path.to_string_lossy().into_owned()))
+        [("tls-ca-cert-file", &self.ca), ("tls-cert-file", &self.certificate), ("tls-key-file", &self.key)]
+            .map(|(name, path)| (name, path.to_string_lossy().into_owned()))
     }
 
     /// The settings of a client that uses these files.
@@ -52,24 +48,24 @@ impl MadeFiles {
     }
 }
 
-/// Makes a new authority and one certificate for these host names. The key of the authority is not kept.
+/// Makes a new CA and one certificate for these host names. The key of the CA is not kept.
 ///
 /// # Errors
 /// A file cannot be written.
 pub fn make_certificates(directory: &Path, owner: &str, hosts: &[String]) -> io::Result<MadeFiles> {
     let files = MadeFiles::within(directory);
-    let authority_key = KeyPair::generate().map_err(io::Error::other)?;
-    let mut authority = parameters(&format!("{owner} authority"), &[])?;
-    authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-    authority.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-    let authority_certificate = authority.self_signed(&authority_key).map_err(io::Error::other)?;
+    let ca_key = KeyPair::generate().map_err(io::Error::other)?;
+    let mut ca = parameters(&format!("{owner} authority"), &[])?;
+    ca.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    ca.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+    let ca_certificate = ca.self_signed(&ca_key).map_err(io::Error::other)?;
     let key = KeyPair::generate().map_err(io::Error::other)?;
     let mut server = parameters(owner, hosts)?;
     server.extended_key_usages =
         vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
-    let issuer = Issuer::new(authority, authority_key);
+    let issuer = Issuer::new(ca, ca_key);
     let certificate = server.signed_by(&key, &issuer).map_err(io::Error::other)?;
-    write(&files.authority, 0o644, &authority_certificate.pem())?;
+    write(&files.ca, 0o644, &ca_certificate.pem())?;
     write(&files.certificate, 0o644, &certificate.pem())?;
     write(&files.key, 0o600, &key.serialize_pem())?;
     Ok(files)

@@ -5,7 +5,7 @@
 //! at once also fails with `WouldBlock`. The next call must offer the same bytes again, and reports them as
 //! written. So the buffers of the caller show what is unsent.
 
-use crate::authorities::Authorities;
+use crate::cas::CertificateAuthorities;
 use crate::certificate::Purpose;
 use crate::key_wear::KeyWear;
 use rustls::client::UnbufferedClientConnection;
@@ -102,7 +102,7 @@ pub struct TlsStream<S: Read + Write> {
     /// The reader gets this error after the bytes that arrived before it.
     failure: Option<Box<Error>>,
     /// Checks clients that continue an earlier session.
-    authorities: Option<Arc<Authorities>>,
+    cas: Option<Arc<CertificateAuthorities>>,
     wear: KeyWear,
 }
 
@@ -114,7 +114,7 @@ impl<S: Read + Write> std::fmt::Debug for TlsStream<S> {
 }
 
 impl<S: Read + Write> TlsStream<S> {
-    pub(crate) fn new(socket: S, session: Session, authorities: Option<Arc<Authorities>>) -> Self {
+    pub(crate) fn new(socket: S, session: Session, cas: Option<Arc<CertificateAuthorities>>) -> Self {
         Self {
             socket,
             session,
@@ -127,7 +127,7 @@ impl<S: Read + Write> TlsStream<S> {
             is_established: false,
             has_ended: false,
             failure: None,
-            authorities,
+            cas,
             wear: KeyWear::default(),
         }
     }
@@ -206,10 +206,10 @@ impl<S: Read + Write> TlsStream<S> {
     /// checked again.
     fn establish(&mut self) {
         let state = self.session.state();
-        if let Some(authorities) = self.authorities.take()
+        if let Some(cas) = self.cas.take()
             && state.handshake_kind() == Some(HandshakeKind::Resumed)
             && let Some([own, others @ ..]) = state.peer_certificates()
-            && let Err(error) = authorities.verify(own, others, Purpose::Client, UnixTime::now())
+            && let Err(error) = cas.verify(own, others, Purpose::Client, UnixTime::now())
         {
             self.decrypted = Vec::new();
             self.unsent = Vec::new();

@@ -9,7 +9,7 @@ use std::io::{ErrorKind, Read, Write};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 
-/// Files that `openssl` has made: an authority, and a certificate of version 1 for which it has signed.
+/// Files that `openssl` has made: a CA, and a certificate of version 1 for which it has signed.
 const OLD: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/old-certificate");
 
 fn identity(certificate: &Path, key: &Path) -> Option<Identity> {
@@ -120,14 +120,12 @@ fn old_and_self_signed_certificates_are_accepted() {
         directory: String::new(),
     };
     for protocols in ["TLSv1.2", "TLSv1.3"] {
-        for (certificate, key, authority) in
-            [("old.crt", "old.key", "ca.crt"), ("ca.crt", "ca.key", "ca.crt")]
-        {
+        for (certificate, key, ca) in [("old.crt", "old.key", "ca.crt"), ("ca.crt", "ca.key", "ca.crt")] {
             let identity = identity(&file(certificate), &file(key));
             let settings = Settings {
                 server: identity.clone(),
                 client: identity,
-                trust: trust(authority),
+                trust: trust(ca),
                 protocols: protocols.to_owned(),
                 ..Settings::default()
             };
@@ -232,9 +230,9 @@ fn only_an_own_certificate_is_said_to_be_refused() {
     let files = crate::make_certificates(directory.path(), "owner", &[]).unwrap();
     let tls = Tls::load(&files.client_settings()).unwrap();
     assert!(tls.expiry_warnings(0, 30).is_empty());
-    let [own, authority] = <[String; 2]>::try_from(tls.expiry_warnings(i64::MAX, 30)).unwrap();
+    let [own, ca] = <[String; 2]>::try_from(tls.expiry_warnings(i64::MAX, 30)).unwrap();
     assert!(own.ends_with("server.crt has expired. Clients refuse it."), "{own}");
-    assert!(authority.ends_with("ca.crt has expired. It is not trusted."), "{authority}");
+    assert!(ca.ends_with("ca.crt has expired. It is not trusted."), "{ca}");
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Which certificates of other programs are accepted.
 
-use crate::authorities::Authorities;
+use crate::cas::CertificateAuthorities;
 use crate::certificate::{self, Purpose};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{
@@ -17,7 +17,7 @@ use std::sync::Arc;
 #[derive(Debug)]
 pub(crate) struct ServerVerifier {
     /// One of these must have signed the certificate. `None` accepts any certificate.
-    pub authorities: Option<Arc<Authorities>>,
+    pub cas: Option<Arc<CertificateAuthorities>>,
     /// Whether the host name is compared too.
     pub has_name: bool,
     pub algorithms: WebPkiSupportedAlgorithms,
@@ -32,8 +32,8 @@ impl ServerCertVerifier for ServerVerifier {
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let Some(authorities) = &self.authorities else { return Ok(ServerCertVerified::assertion()) };
-        authorities.verify(end_entity, intermediates, Purpose::Server, now)?;
+        let Some(cas) = &self.cas else { return Ok(ServerCertVerified::assertion()) };
+        cas.verify(end_entity, intermediates, Purpose::Server, now)?;
         if self.has_name {
             rustls::client::verify_server_name(&ParsedCertificate::try_from(end_entity)?, server_name)?;
         }
@@ -66,7 +66,7 @@ impl ServerCertVerifier for ServerVerifier {
 /// Checks clients that connect to this program.
 #[derive(Debug)]
 pub(crate) struct ClientVerifier {
-    pub authorities: Arc<Authorities>,
+    pub cas: Arc<CertificateAuthorities>,
     pub subjects: Vec<DistinguishedName>,
     pub is_mandatory: bool,
     pub algorithms: WebPkiSupportedAlgorithms,
@@ -87,7 +87,7 @@ impl ClientCertVerifier for ClientVerifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        self.authorities.verify(end_entity, intermediates, Purpose::Client, now)?;
+        self.cas.verify(end_entity, intermediates, Purpose::Client, now)?;
         Ok(ClientCertVerified::assertion())
     }
 

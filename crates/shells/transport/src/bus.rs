@@ -10,7 +10,7 @@
 //! reports progress for it. DEBUG SLEEP stops these reports, as a real hang would.
 
 mod lookups;
-mod strangers;
+mod secret_check;
 
 use crate::bus_queue::{BusReceiver, BusSender, ToBus, bus_queue};
 use crate::disk::SharedDisk;
@@ -18,6 +18,7 @@ use crate::executor_queue::{BusEvent, ExecutorQueue};
 use crate::nodes_file_writer::NodesFileWriter;
 use lookups::{BusLookups, Wanted};
 use mio::{Events, Interest, Poll, Token, Waker};
+use secret_check::SecretCheck;
 use shoal_cluster::LinkId;
 use shoal_cluster::machine::ClusterMachine;
 use shoal_cluster::messages::Message;
@@ -37,7 +38,6 @@ use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
-use strangers::Strangers;
 
 const WAKER: Token = Token(0);
 const FIRST_LISTENER: usize = 1;
@@ -133,7 +133,7 @@ impl BusHandle {
         }
         let random = Rng::new(settings.seed);
         let config = Arc::new(settings.config);
-        let strangers = Strangers::new(listeners.security.clone(), Arc::clone(&log));
+        let secret_check = SecretCheck::new(listeners.security.clone(), Arc::clone(&log));
         let mut bus = Bus {
             machine: ClusterMachine::new(clock.now(), random, config, settings.saved.as_ref()),
             clock,
@@ -147,7 +147,7 @@ impl BusHandle {
             saver,
             lookups: BusLookups::new(Resolver::new(move || drop(waker.wake()))),
             source_address: settings.source_address,
-            strangers,
+            secret_check,
             links: HashMap::new(),
             tokens: BTreeMap::new(),
             next_token: FIRST_LINK,
@@ -301,7 +301,7 @@ struct Bus {
     listeners: Listeners,
     saver: NodesFileWriter,
     lookups: BusLookups,
-    strangers: Strangers,
+    secret_check: SecretCheck,
     source_address: String,
     links: HashMap<usize, Link>,
     tokens: BTreeMap<LinkId, usize>,
@@ -422,7 +422,7 @@ impl Bus {
         match output {
             Output::Connect { link, host, port, own_host } => {
                 let wanted = Wanted { link, host, port, own_host };
-                self.strangers.record_call(&wanted);
+                self.secret_check.record_call(&wanted);
                 match wanted.host.parse() {
                     Ok(address) => self.connect(wanted, Some(address), true),
                     Err(_) => self.lookups.begin(wanted),
@@ -567,8 +567,9 @@ impl Bus {
 
     fn fail_to_connect(&mut self, token: usize, error: &io::Error) {
         let Some(mut link) = self.drop_link(token) else { return };
-        let Some(wanted) = link.wanted.take_if(|wanted| self.strangers.may_omit_secret(wanted, error)) else {
-            self.strangers.record_failure(link.peer, link.wanted.as_ref(), error);
+        let Some(wanted) = link.wanted.take_if(|wanted| self.secret_check.may_omit_secret(wanted, error))
+        else {
+            self.secret_check.record_failure(link.peer, link.wanted.as_ref(), error);
             return self.give(Input::LinkRefused { link: link.id, by_peer: is_refusal(error) });
         };
         self.connect(wanted, Some(link.peer), false);
@@ -582,7 +583,7 @@ impl Bus {
 
     /// Closes the links that lack a valid secret.
     fn review_links(&mut self) {
-        for token in self.strangers.find(&self.links) {
+        for token in self.secret_check.find(&self.links) {
             self.close_broken(token, false);
         }
     }
@@ -643,7 +644,7 @@ impl Bus {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 Err(error) => {
-                    self.strangers.record_failure(link.peer, link.wanted.as_ref(), &error);
+                    self.secret_check.record_failure(link.peer, link.wanted.as_ref(), &error);
                     return self.close_broken(token, false);
                 }
             }
@@ -667,7 +668,7 @@ impl Bus {
                     self.shared.traffic().received.add(&message.body, before - link.decoder.waiting_bytes());
                     if link.sender.is_none() {
                         link.sender = Some(message.header.sender);
-                        self.strangers.record_answer(link);
+                        self.secret_check.record_answer(link);
                     }
                     self.give(Input::Message { link: id, message: Arc::new(message) });
                 }

@@ -75,7 +75,7 @@ impl Exchanges {
         }
     }
 
-    /// Whether [`Exchanges::open`] would wait for a name server.
+    /// Whether [`Exchanges::open`] would wait for a DNS server.
     pub fn is_looking_up(&mut self, now: Monotonic, host: &str, port: u16, timeout_ms: u64) -> bool {
         !self.connections.contains_key(&(host.to_owned(), port))
             && self.names.is_pending(now, host, timeout_ms)

@@ -439,11 +439,8 @@ impl Process for ShellHost {
     fn certificates(&mut self) -> Vec<CertificateInfo> {
         let Some(tls) = self.listeners.security().current() else { return Vec::new() };
         let now_s = self.clock.now().unix_s().cast_signed();
-        let roles = [
-            ("server", &tls.server_certificate),
-            ("client", &tls.client_certificate),
-            ("ca", &tls.authority),
-        ];
+        let roles =
+            [("server", &tls.server_certificate), ("client", &tls.client_certificate), ("ca", &tls.ca)];
         let info = roles.map(|(role, facts)| CertificateInfo {
             role,
             serial: facts.as_ref().map(|facts| facts.serial.clone()),

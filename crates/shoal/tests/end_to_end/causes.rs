@@ -1,5 +1,5 @@
-//! The table of causes for `shoal status`. Each row makes one thing fail with real processes. `shoal status` must name
-//! that cause, must blame nothing else, and must say "All is well" after its advice is followed.
+//! The table of causes for `shoal status`. Each row makes one thing fail with real processes. `shoal status`
+//! must name that cause, must blame nothing else, and must say "All is well" after its advice is followed.
 
 mod clusters;
 mod replicas;
@@ -36,7 +36,7 @@ causes! {
     servers::a_renamed_info => "unknown command 'INFO'", "rename-command";
     servers::a_port_with_tls => "That port uses TLS", "Add --tls";
     servers::a_port_without_tls => "does not use TLS", "Leave out --tls";
-    servers::an_unknown_authority => "certificate", "--cacert";
+    servers::an_unknown_ca => "certificate", "--cacert";
     servers::a_refused_client_certificate => "TLS", "--cert and --key";
     servers::all_places_taken => "max number of clients", "raise maxclients";
     servers::all_memory_used => "all of maxmemory", "Increase maxmemory";

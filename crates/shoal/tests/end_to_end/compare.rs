@@ -235,8 +235,8 @@ fn a_pool_has_only_the_keys_that_its_proxy_would_find() {
 #[test]
 fn each_side_has_its_own_login_and_encryption() {
     let certificates = Certificates::new("compare");
-    let rights = "+info +scan +exists +dump +pexpiretime +select +function|list";
-    let users = format!("user reader on >word ~* {rights}\nuser weak on >word ~* {rights} -dump");
+    let permissions = "+info +scan +exists +dump +pexpiretime +select +function|list";
+    let users = format!("user reader on >word ~* {permissions}\nuser weak on >word ~* {permissions} -dump");
     let (source, destination) =
         (Setup::shoal().tls(&certificates).conf(&users).start(), Server::shoal("requirepass other"));
     run(&source, "SET a 1");
@@ -275,8 +275,8 @@ fn a_reader_needs_no_right_to_the_shared_settings() {
     ]);
     cluster.join(1);
     let (node, other) = (&cluster.nodes[0], Server::shoal(""));
-    let rights = "+info +scan +exists +dump +pexpiretime +select +function|list +cluster|nodes +asking";
-    run(node, &format!("SET a 1; ACL SETUSER reader on >word allkeys {rights}"));
+    let permissions = "+info +scan +exists +dump +pexpiretime +select +function|list +cluster|nodes +asking";
+    run(node, &format!("SET a 1; ACL SETUSER reader on >word allkeys {permissions}"));
     assert!(node.call(&["INFO"]).contains("shared_settings_digest"));
     let login = "--source-user reader --source-pass word --no-auth-warning";
     assert_eq!(findings(&node.address(), &other.address(), login), ["a only-in-source"]);

@@ -193,7 +193,8 @@ fn sentinels_of_redis_watch_a_group() {
     watch(&Place::new("--sentinel --server-binary redis-server"));
 }
 
-/// Tests a primary with two replicas and three Sentinels: loss of the primary, and a restart with the same data.
+/// Tests a primary with two replicas and three Sentinels: loss of the primary, and a restart with the same
+/// data.
 fn watch(place: &Place) {
     let up = place.up("--detach").output().unwrap();
     assert_eq!(up.status.code(), Some(0), "{}", text(&up.stderr));
@@ -261,7 +262,8 @@ fn sizes_and_a_fresh_start() {
     assert_eq!(place.cli(1, "get foo"), "", "nothing of the old data is left");
 }
 
-/// Changes the cluster by hand, and starts it again after each change. It always comes back whole, with its data.
+/// Changes the cluster by hand, and starts it again after each change. It always comes back whole, with its
+/// data.
 #[test]
 fn changes_by_hand_are_repaired() {
     let place = Place::new("");
@@ -375,7 +377,8 @@ fn wrong_options_get_helpful_messages(options: &'static str) {
     drop(listener);
     assert!(!place.directory.path().join("shoal-data/shoal.json").exists(), "nothing was begun");
 
-    // If a node cannot start, the launcher shows the reason. Later commands report that the directory is incomplete.
+    // If a node cannot start, the launcher shows the reason. Later commands report that the directory is
+    // incomplete.
     let port = place.port.to_string();
     let mut broken = place.command("up --server-binary false");
     fails(broken.args(["--port", &port]), "has ended with exit code 1. The end of its log");
@@ -408,9 +411,9 @@ fn tls_protects_every_connection() {
         let up = place.up(&format!("{options} --detach")).output().unwrap();
         assert_eq!(up.status.code(), Some(0), "{}", text(&up.stderr));
         let shown = text(&up.stdout);
-        let authority = "shoal-data/shoal.tls/ca.crt";
-        assert!(shown.contains(&format!("shoal cli --tls --cacert ./{authority} -")), "{shown}");
-        let set = format!("cli --tls --cacert {authority} -c -p {} set foo bar", place.port);
+        let ca = "shoal-data/shoal.tls/ca.crt";
+        assert!(shown.contains(&format!("shoal cli --tls --cacert ./{ca} -")), "{shown}");
+        let set = format!("cli --tls --cacert {ca} -c -p {} set foo bar", place.port);
         assert_eq!(text(&place.run(&set).stdout), "OK\n");
         assert!(!text(&place.run(&format!("cli -p {} get foo", place.port)).stdout).contains("bar"));
         assert_eq!(place.status()["state"], "ok");

@@ -70,7 +70,7 @@ fn replicas_and_restarts_keep_the_indexes() {
 }
 
 #[test]
-fn a_query_waits_for_the_first_scan_and_shows_one_moment() {
+fn a_query_waits_for_the_initial_indexing_and_shows_one_moment() {
     let server = Server::shoal("reply-slice-size 1\nsearch-timeout 0");
     fill(&mut server.connect(), 3000);
     let early = call(&server, &format!("MULTI; {CREATE}; {COUNT}; EXEC"));
@@ -216,7 +216,7 @@ fn a_cluster_with_a_renamed_cluster_command_has_indexes() {
 }
 
 #[test]
-fn a_user_needs_rights_on_the_prefixes() {
+fn a_user_needs_permissions_on_the_prefixes() {
     let (server, nodes) = (Server::shoal(""), shards(2, 0, ""));
     shop(&server);
     for server in [&server, &nodes.cluster.nodes[0]] {
@@ -331,7 +331,7 @@ fn many_documents_are_deleted_in_slices() {
 }
 
 #[test]
-fn a_first_scan_pauses_before_the_memory_is_full() {
+fn a_initial_indexing_pauses_before_the_memory_is_full() {
     let server = Server::shoal("");
     let text = |n: usize| String::from_iter((0..40).map(|word| format!("t{n}x{word},")));
     call(&server, &Vec::from_iter((0..2000).map(|n| format!("HSET d{n} t {}", text(n)))).join("; "));
@@ -476,7 +476,7 @@ fn only_a_few_queries_of_closed_clients_wait_for_the_shards() {
 }
 
 #[test]
-fn a_cursor_keeps_its_index_and_its_rights_when_the_alias_moves() {
+fn a_cursor_keeps_its_index_and_its_permissions_when_the_alias_moves() {
     let nodes = shards(2, 0, "");
     let node = &nodes.cluster.nodes[0];
     let first = call(node, "FT.ALIASADD s shop; FT.AGGREGATE s * LOAD 1 @__key WITHCURSOR COUNT 1");

@@ -332,8 +332,8 @@ fn saved_keys_of_the_cluster_manager_are_restored() {
 #[test]
 fn launched_clusters_with_tls_start_again() {
     let launched = Launched::start(&source("stored/format-4/up-tls"), 3);
-    let authority = launched.directory.path().join("shoal.tls/ca.crt");
-    assert_eq!(launched.ask(0, &["--tls", "--cacert", authority.to_str().unwrap(), "get", "b"]), "2");
+    let ca = launched.directory.path().join("shoal.tls/ca.crt");
+    assert_eq!(launched.ask(0, &["--tls", "--cacert", ca.to_str().unwrap(), "get", "b"]), "2");
 }
 
 #[test]

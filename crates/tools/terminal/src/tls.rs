@@ -12,8 +12,8 @@ pub struct TlsOptions {
     /// The option `--tls`, or an address with `rediss`.
     pub is_on: bool,
     pub name: Option<String>,
-    pub authority_file: String,
-    pub authority_directory: String,
+    pub ca_file: String,
+    pub ca_directory: String,
     /// Whether the certificate of the server is not checked.
     pub trusts_anyone: bool,
     pub certificate_file: String,
@@ -38,8 +38,8 @@ impl TlsOptions {
             _ => {
                 let place = match name {
                     b"--sni" => self.name.get_or_insert_default(),
-                    b"--cacert" => &mut self.authority_file,
-                    b"--cacertdir" => &mut self.authority_directory,
+                    b"--cacert" => &mut self.ca_file,
+                    b"--cacertdir" => &mut self.ca_directory,
                     b"--cert" => &mut self.certificate_file,
                     b"--key" => &mut self.key_file,
                     b"--tls-ciphers" => &mut self.ciphers,
@@ -69,7 +69,7 @@ impl TlsOptions {
         if self.certificate_file.is_empty() != self.key_file.is_empty() {
             fail!("Invalid SSL configuration: --cert and --key belong together.");
         }
-        let has_files = !self.authority_file.is_empty() || !self.authority_directory.is_empty();
+        let has_files = !self.ca_file.is_empty() || !self.ca_directory.is_empty();
         let settings = Settings {
             client: (!self.certificate_file.is_empty()).then(|| Identity {
                 certificate_file: self.certificate_file.clone(),
@@ -78,10 +78,9 @@ impl TlsOptions {
             }),
             trust: match (self.trusts_anyone, has_files) {
                 (true, _) => Trust::Anyone,
-                (false, true) => Trust::Files {
-                    file: self.authority_file.clone(),
-                    directory: self.authority_directory.clone(),
-                },
+                (false, true) => {
+                    Trust::Files { file: self.ca_file.clone(), directory: self.ca_directory.clone() }
+                }
                 (false, false) => Trust::System,
             },
             ciphers: self.ciphers.clone(),

@@ -6,7 +6,7 @@ use super::change::{
 use super::{NO_PATH, find_for_write, parse_value};
 use crate::document::Document;
 use crate::limits::{Budget, PATH_MAX_BYTES};
-use crate::path::{Meaning, Path, member_path};
+use crate::path::{Meaning, Path, field_path};
 use crate::precision::{Digits, Precision, Rounding};
 use crate::targets::Targets;
 use crate::text::Parsed;
@@ -50,11 +50,11 @@ enum Action {
     Store,
     Replace(Targets),
     Merge(Targets),
-    /// Each target is an object, and gets a member.
+    /// Each target is an object, and gets a field.
     Add {
         targets: Targets,
         name: Box<[u8]>,
-        /// Redis adds members only through static paths. So replicas get these instead of any other path.
+        /// Redis adds fields only through static paths. So replicas get these instead of any other path.
         static_paths: Vec<Vec<u8>>,
     },
 }
@@ -298,7 +298,7 @@ impl Update {
         }
     }
 
-    /// Returns `None` if the mode forbids the change, or the parent of a new member does not exist.
+    /// Returns `None` if the mode forbids the change, or the parent of a new field does not exist.
     fn plan(
         context: &KeyContext<'_, '_>,
         root: Option<Node<'_>>,
@@ -365,7 +365,7 @@ impl Update {
             Action::Replace(targets) => targets.apply(root, &mut |_, old| trash.replace(old, new.clone())),
             Action::Merge(targets) => targets.apply(root, &mut |_, old| old.merge(new.node(), trash)),
             Action::Add { targets, name, .. } => {
-                targets.apply(root, &mut |_, old| old.add_member(name, new.clone()));
+                targets.apply(root, &mut |_, old| old.add_field(name, new.clone()));
             }
         }
     }
@@ -386,7 +386,7 @@ impl Action {
         })?;
         match (mode, matches.is_empty()) {
             (Mode::IfMissing, false) | (Mode::IfPresent, true) => Ok(None),
-            (_, true) => Self::plan_member(context, root, path, cost),
+            (_, true) => Self::plan_field(context, root, path, cost),
             (Mode::Merge, false) => {
                 targets.sort();
                 Ok(Some(Self::Merge(targets)))
@@ -398,7 +398,7 @@ impl Action {
         }
     }
 
-    fn plan_member(
+    fn plan_field(
         context: &KeyContext<'_, '_>,
         root: Node<'_>,
         path: &Path,
@@ -423,7 +423,7 @@ impl Action {
         if !path.is_static() {
             let mut growth_bytes = targets.growth_bytes;
             for route in targets.routes() {
-                let text = member_path(root, route, name)
+                let text = field_path(root, route, name)
                     .filter(|text| text.len() <= PATH_MAX_BYTES)
                     .ok_or(NOT_STATIC)?;
                 growth_bytes += text.len();

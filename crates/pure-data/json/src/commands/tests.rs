@@ -172,7 +172,7 @@ fn filters_compare_and_match() {
 }
 
 #[test]
-fn set_creates_only_the_last_member() {
+fn set_creates_only_the_last_field() {
     check(
         &mut with_document(r#"{"a":[1]}"#),
         &[
@@ -357,8 +357,8 @@ fn the_work_of_a_path_is_bounded() {
 
 #[test]
 fn long_reads_are_set_aside() {
-    let members: Vec<_> = (0..500).map(|number| format!("\"name{number}\":[{number}]")).collect();
-    let mut fixture = with_document(&format!("{{{}}}", members.join(",")));
+    let fields: Vec<_> = (0..500).map(|number| format!("\"name{number}\":[{number}]")).collect();
+    let mut fixture = with_document(&format!("{{{}}}", fields.join(",")));
     fixture.access.slice_bytes = 1000;
     for line in ["GET k", "GET k $..none", "MGET none k $", "RESP k", "OBJKEYS k", "TYPE k $.*"] {
         let words: Vec<_> = format!("JSON.{line}").split(' ').map(str::to_owned).collect();
@@ -369,7 +369,7 @@ fn long_reads_are_set_aside() {
 }
 
 #[test]
-fn digests_ignore_only_the_order_of_members() {
+fn digests_ignore_only_the_order_of_fields() {
     let digest = |text| shoal_store::data_digest::keyspace_digest(&with_document(text).keyspace);
     let first = digest(r#"{"a":[[1],2],"b":{"c":"x","d":0.5}}"#);
     assert_eq!(digest(r#"{"b":{"d":5e-1,"c":"\u0078"},"a":[[1],2]}"#), first);
@@ -501,7 +501,7 @@ fn mset_equals_a_series_of_sets() {
 }
 
 #[test]
-fn members_are_added_behind_wildcards_and_filters() {
+fn fields_are_added_behind_wildcards_and_filters() {
     let text = format!(r#"{{"\"\\n\n":[{{"id":1}},0,{{"id":2}},"{}"],"n":0}}"#, "x".repeat(5000));
     let mut primary = with_document(&text);
     let mut replica = with_document(&text);
@@ -529,9 +529,9 @@ fn members_are_added_behind_wildcards_and_filters() {
 #[test]
 fn short_commands_rebuild_a_large_document() {
     use shoal_store::module::ModuleValue;
-    let members = Vec::from_iter((0..5000).rev().map(|id| format!(r#""é\"\\u{id}":null"#))).join(",");
+    let fields = Vec::from_iter((0..5000).rev().map(|id| format!(r#""é\"\\u{id}":null"#))).join(",");
     let numbers = vec!["-0.0,1e300,100000000000000000001"; 5000].join(",");
-    let text = format!(r#"{{"z":[1,{{{members}}},[{numbers}],2],"a":{{"\n":0,{members}}}}}"#);
+    let text = format!(r#"{{"z":[1,{{{members}}},[{numbers}],2],"a":{{"\n":0,{fields}}}}}"#);
     let parsed = crate::text::Parser::new(text.as_bytes(), crate::value::Limits::STORED, None).parse();
     let mut fixture = empty();
     assert!(crate::Document(parsed.unwrap().value).rebuild(b"k", &mut |words| {

@@ -21,7 +21,7 @@ enum Selector {
     Slice(i64, i64, usize),
     /// The children that are integers below this one.
     Below(i64),
-    /// The children that have this member.
+    /// The children that have this field.
     Having(String),
 }
 
@@ -39,8 +39,8 @@ impl Json {
             Self::Array(elements) => {
                 format!("[{}]", Vec::from_iter(elements.iter().map(Self::text)).join(","))
             }
-            Self::Object(members) => {
-                let texts = members.iter().map(|(name, value)| format!("\"{name}\":{}", value.text()));
+            Self::Object(fields) => {
+                let texts = fields.iter().map(|(name, value)| format!("\"{name}\":{}", value.text()));
                 format!("{{{}}}", Vec::from_iter(texts).join(","))
             }
         }
@@ -49,19 +49,19 @@ impl Json {
     fn children(&self) -> Vec<&Self> {
         match self {
             Self::Array(elements) => elements.iter().collect(),
-            Self::Object(members) => members.iter().map(|(_, value)| value).collect(),
+            Self::Object(fields) => fields.iter().map(|(_, value)| value).collect(),
             _ => Vec::new(),
         }
     }
 
     fn index_of(&self, name: &str) -> Option<usize> {
-        if let Self::Object(members) = self { members.iter().position(|(own, _)| own == name) } else { None }
+        if let Self::Object(fields) = self { fields.iter().position(|(own, _)| own == name) } else { None }
     }
 
     fn at(&mut self, route: &[usize]) -> &mut Self {
         route.iter().fold(self, |value, index| match value {
             Self::Array(elements) => &mut elements[*index],
-            Self::Object(members) => &mut members[*index].1,
+            Self::Object(fields) => &mut fields[*index].1,
             _ => panic!("a scalar has no children"),
         })
     }
@@ -109,7 +109,7 @@ impl Json {
             let (last, parent) = route.split_last().unwrap();
             match self.at(parent) {
                 Self::Array(elements) => drop(elements.remove(*last)),
-                Self::Object(members) => drop(members.remove(*last)),
+                Self::Object(fields) => drop(fields.remove(*last)),
                 _ => {}
             }
         }
@@ -117,15 +117,15 @@ impl Json {
 
     fn merge(&mut self, patch: &Self) {
         let Self::Object(changes) = patch else { return *self = patch.clone() };
-        let mut members = if let Self::Object(members) = self { std::mem::take(members) } else { Vec::new() };
+        let mut fields = if let Self::Object(fields) = self { std::mem::take(fields) } else { Vec::new() };
         for (name, change) in changes {
-            let index = members.iter().position(|(own, _)| own == name).unwrap_or_else(|| {
-                members.push((name.clone(), Self::Null));
-                members.len() - 1
+            let index = fields.iter().position(|(own, _)| own == name).unwrap_or_else(|| {
+                fields.push((name.clone(), Self::Null));
+                fields.len() - 1
             });
-            if *change == Self::Null { drop(members.remove(index)) } else { members[index].1.merge(change) }
+            if *change == Self::Null { drop(fields.remove(index)) } else { fields[index].1.merge(change) }
         }
-        *self = Self::Object(members);
+        *self = Self::Object(fields);
     }
 }
 

@@ -48,14 +48,14 @@ impl Trial {
         if self.below(2) == 0 {
             return Json::Array(values);
         }
-        let mut members = Vec::<(String, Json)>::new();
+        let mut fields = Vec::<(String, Json)>::new();
         for value in values {
             let name = self.name();
-            if members.iter().all(|(own, _)| *own != name) {
-                members.push((name, value));
+            if fields.iter().all(|(own, _)| *own != name) {
+                fields.push((name, value));
             }
         }
-        Json::Object(members)
+        Json::Object(fields)
     }
 
     /// A path whose steps mostly fit the document.
@@ -65,8 +65,8 @@ impl Trial {
             let parent = self.model.routes(&steps).pop().unwrap_or_default();
             let choice = self.below(1000);
             let selector = match (self.below(12), self.model.at(&parent)) {
-                (..6, Json::Object(members)) if !members.is_empty() => {
-                    Selector::Name(members[choice % members.len()].0.clone())
+                (..6, Json::Object(fields)) if !fields.is_empty() => {
+                    Selector::Name(fields[choice % fields.len()].0.clone())
                 }
                 (..5, _) => Selector::Indexes(vec![self.index()]),
                 (5, _) => Selector::Indexes(vec![self.index(), self.index(), self.index()]),

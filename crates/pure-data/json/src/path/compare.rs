@@ -49,7 +49,7 @@ pub fn length(node: Node<'_>, budget: &mut Budget) -> Result<Option<usize>, Stop
     Ok(Some(text.iter().filter(|byte| **byte & 0xc0 != 0x80).count()))
 }
 
-/// Whether two values are equal. The order of members does not matter. With `is_strict`, 1 differs from 1.0.
+/// Whether two values are equal. The order of fields does not matter. With `is_strict`, 1 differs from 1.0.
 pub fn are_equal(
     left: Node<'_>,
     right: Node<'_>,
@@ -88,7 +88,7 @@ fn are_equal_without_children(
     }
 }
 
-/// The member with this name, or the next element of an array.
+/// The field with this name, or the next element of an array.
 fn counterpart<'a>(
     container: Node<'a>,
     elements: &mut Children<'a>,

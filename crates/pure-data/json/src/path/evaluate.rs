@@ -48,7 +48,7 @@ impl<'a, 'b> Walk<'a, 'b> {
             Expression::Query(query) => {
                 self.collect(&[self.start(query, current)], &query.steps).map(Values::Nodes)
             }
-            Expression::Tilde(tilde) => self.member_or_names(tilde, current),
+            Expression::Tilde(tilde) => self.field_or_names(tilde, current),
             Expression::Calls(first, calls) => self.call_all(first, calls, current),
             Expression::Comparison(_) | Expression::Not(_) | Expression::Any(_) | Expression::All(_) => {
                 self.holds(expression, current).map(Values::of_boolean)
@@ -159,11 +159,11 @@ impl<'a, 'b> Walk<'a, 'b> {
         Ok(result)
     }
 
-    fn member_or_names(&mut self, tilde: &'a Tilde, current: Node<'a>) -> Result<Values<'a>, Stop> {
+    fn field_or_names(&mut self, tilde: &'a Tilde, current: Node<'a>) -> Result<Values<'a>, Stop> {
         let parents = self.collect(&[self.start(&tilde.parents, current)], &tilde.parents.steps)?;
-        let members = self.collect(&parents, slice::from_ref(&tilde.member))?;
-        if !members.is_empty() {
-            return Ok(Values::Nodes(members));
+        let fields = self.collect(&parents, slice::from_ref(&tilde.field))?;
+        if !fields.is_empty() {
+            return Ok(Values::Nodes(fields));
         }
         let objects = self.collect(&parents, slice::from_ref(&tilde.object))?;
         names(&Values::Nodes(objects), self.budget)

@@ -56,10 +56,10 @@ pub fn call<'a>(
     })
 }
 
-/// The names of the members in all objects.
+/// The names of the fields in all objects.
 pub fn names(objects: &Values<'_>, budget: &mut Budget) -> Result<Values<'static>, Stop> {
-    let members = objects.operands().filter(|node| node.kind() == Kind::Object).flat_map(Node::children);
-    array_of(members.map(|member| Value::of_string(member.name)), budget).map(Values::List)
+    let fields = objects.operands().filter(|node| node.kind() == Kind::Object).flat_map(Node::children);
+    array_of(fields.map(|field| Value::of_string(field.name)), budget).map(Values::List)
 }
 
 /// The elements of a single array, or else all matches, and then the further arguments.

@@ -165,8 +165,8 @@ impl Path {
     }
 }
 
-/// The static path of a member of the object at the end of a route.
-pub(crate) fn member_path(root: Node<'_>, route: &[u32], name: &[u8]) -> Option<Vec<u8>> {
+/// The static path of a field of the object at the end of a route.
+pub(crate) fn field_path(root: Node<'_>, route: &[u32], name: &[u8]) -> Option<Vec<u8>> {
     let mut text = b"$".to_vec();
     let mut node = root;
     for position in route {
@@ -204,7 +204,7 @@ pub(crate) fn plain_path<'a>(root: Node<'a>, route: &[u32]) -> (Vec<u8>, Node<'a
     (text, node)
 }
 
-/// Appends the step for a member to the text of a path.
+/// Appends the step for a field to the text of a path.
 pub(crate) fn push_name(path: &mut Vec<u8>, name: &[u8]) {
     path.extend(b"[\"");
     for byte in name {
@@ -214,7 +214,7 @@ pub(crate) fn push_name(path: &mut Vec<u8>, name: &[u8]) {
     path.extend(b"\"]");
 }
 
-/// Whether a text is an old path. `$a` is one, and names the member `$a`.
+/// Whether a text is an old path. `$a` is one, and names the field `$a`.
 #[inline]
 pub(crate) fn is_old(text: &[u8]) -> bool {
     match text {

@@ -20,7 +20,7 @@ pub enum Selector {
     All,
     Slice(Slice),
     Filter(Box<Expression>),
-    /// No member is a union.
+    /// No field is a union.
     Union(Vec<Selector>),
 }
 
@@ -45,13 +45,13 @@ pub struct Query {
     pub steps: Vec<PathSegment>,
 }
 
-/// A path such as `$.a~`. Up to Redis 8.8, it selects the member `a~`. In Redis 8.10, it gives the names in
-/// `a`. Shoal gives these names if the member does not exist.
+/// A path such as `$.a~`. Up to Redis 8.8, it selects the field `a~`. In Redis 8.10, it gives the names in
+/// `a`. Shoal gives these names if the field does not exist.
 #[derive(Clone, Debug)]
 pub struct Tilde {
     pub parents: Query,
     /// The last step, with the `~` in its name.
-    pub member: PathSegment,
+    pub field: PathSegment,
     /// The last step without the `~`.
     pub object: PathSegment,
 }

@@ -32,41 +32,41 @@ const INTEGER: u64 = 8;
 const BOOLEAN: u64 = 16;
 const OBJECT: u64 = 32;
 const ARRAY: u64 = 64;
-const MEMBER: u64 = 128;
+const FIELD: u64 = 128;
 
-pub(crate) fn load(version: u16, fields: &mut FieldReader<'_>) -> Result<Module, BadValue> {
+pub(crate) fn load(version: u16, stored: &mut FieldReader<'_>) -> Result<Module, BadValue> {
     let value = match version {
         0 => {
             let mut builder = Builder::new(Limits::STORED, 0);
-            read_tree(fields, &mut builder)?;
+            read_tree(stored, &mut builder)?;
             builder.finish().0
         }
-        4 => read_cbor(fields.text()?)?,
-        _ => Parser::new(fields.text()?, Limits::STORED, None).parse_bytes().or(Err(INVALID))?.value,
+        4 => read_cbor(stored.text()?)?,
+        _ => Parser::new(stored.text()?, Limits::STORED, None).parse_bytes().or(Err(INVALID))?.value,
     };
-    if version == 2 && fields.unsigned().is_ok() {
-        while fields.text().is_ok() {}
+    if version == 2 && stored.unsigned().is_ok() {
+        while stored.text().is_ok() {}
     }
     Ok(Module::new(Document(value)))
 }
 
-fn read_tree(fields: &mut FieldReader<'_>, builder: &mut Builder) -> Result<(), BadValue> {
-    match fields.unsigned()? {
+fn read_tree(stored: &mut FieldReader<'_>, builder: &mut Builder) -> Result<(), BadValue> {
+    match stored.unsigned()? {
         NULL => builder.scalar(&[packed::NULL]),
-        STRING => builder.string(fields.text()?, false),
-        DOUBLE => builder.number(&finite(fields.double()?)?),
-        INTEGER => builder.number(&Number::Integer(fields.unsigned()?.cast_signed())),
-        BOOLEAN => builder.boolean(fields.text()?.starts_with(b"1")),
+        STRING => builder.string(stored.text()?, false),
+        DOUBLE => builder.number(&finite(stored.double()?)?),
+        INTEGER => builder.number(&Number::Integer(stored.unsigned()?.cast_signed())),
+        BOOLEAN => builder.boolean(stored.text()?.starts_with(b"1")),
         code @ (OBJECT | ARRAY) => {
             let mut open = builder.open(if code == OBJECT { packed::OBJECT } else { packed::ARRAY })?;
-            for _ in 0..fields.count()? {
+            for _ in 0..stored.count()? {
                 if code == OBJECT {
-                    if fields.unsigned()? != MEMBER {
+                    if stored.unsigned()? != FIELD {
                         return Err(INVALID);
                     }
-                    builder.name(fields.text()?, false)?;
+                    builder.name(stored.text()?, false)?;
                 }
-                read_tree(fields, builder)?;
+                read_tree(stored, builder)?;
                 builder.end_entry(&mut open)?;
             }
             builder.close(open);

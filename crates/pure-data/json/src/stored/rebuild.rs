@@ -5,7 +5,7 @@ use crate::value::{Kind, Node};
 
 /// A smaller value is one argument, and a command ends after this many bytes.
 const PIECE_BYTES: usize = 64 * 1024;
-/// Each member repeats the path of its object. So a container with a longer path or name stays whole.
+/// Each field repeats the path of its object. So a container with a longer path or name stays whole.
 const REPEATED_MAX_BYTES: usize = 1024;
 
 type Write<'w> = &'w mut dyn FnMut(&[&[u8]]);

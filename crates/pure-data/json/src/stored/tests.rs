@@ -6,10 +6,10 @@ use shoal_formats::rdb::ModuleField::{self, Double, End, Signed, Text, Unsigned}
 use shoal_formats::rdb::{Element, ModuleId, ValueLayout};
 
 /// The text of the document that these fields give, or `None` if they are refused.
-fn restored(version: u16, fields: &[ModuleField<&[u8]>]) -> Option<String> {
+fn restored(version: u16, stored: &[ModuleField<&[u8]>]) -> Option<String> {
     let mut writer = PayloadWriter::new(11, false);
     writer.open(ValueLayout::Module, ModuleId::new("ReJSON-RL", version).0);
-    fields.iter().chain([&End]).for_each(|field| writer.element(&Element::Module(*field)));
+    stored.iter().chain([&End]).for_each(|field| writer.element(&Element::Module(*field)));
     let mut fixture = empty();
     let reply = fixture.run_words(&[&b"RESTORE"[..], b"k", b"0", &writer.finish()]);
     (reply == b"+OK\r\n").then(|| run(&mut fixture, &["JSON.GET", "k"]))
@@ -23,11 +23,11 @@ fn of_cbor(hex: &str) -> Option<String> {
 
 #[test]
 fn a_tree_of_version_0_loads() {
-    let member = [Unsigned(32), Unsigned(1), Unsigned(128), Text(&b"a"[..]), Unsigned(64), Unsigned(5)];
+    let field = [Unsigned(32), Unsigned(1), Unsigned(128), Text(&b"a"[..]), Unsigned(64), Unsigned(5)];
     let scalars =
         [Unsigned(1), Unsigned(2), Text(&b"x\n"[..]), Unsigned(4), Double(2.0), Unsigned(8), Signed(-3)];
-    let fields = [&member[..], &scalars, &[Unsigned(16), Text(&b"1"[..])]].concat();
-    assert_eq!(restored(0, &fields).unwrap(), r#"{"a":[null,"x\n",2.0,-3,true]}"#);
+    let stored = [&field[..], &scalars, &[Unsigned(16), Text(&b"1"[..])]].concat();
+    assert_eq!(restored(0, &stored).unwrap(), r#"{"a":[null,"x\n",2.0,-3,true]}"#);
     assert_eq!(restored(0, &[Unsigned(64), Unsigned(u64::MAX)]), None);
     assert_eq!(restored(0, &[Unsigned(4), Double(f64::NAN)]), None);
     assert_eq!(restored(0, &[Unsigned(64), Unsigned(1)].repeat(5000)), None);

@@ -69,13 +69,13 @@ impl<'a> Writer<'a> {
         self.container(*b"[]", nodes, Self::node)
     }
 
-    /// Writes an object. `write` writes the value of a member.
+    /// Writes an object. `write` writes the value of a field.
     pub fn object<'n, T>(
         &mut self,
-        members: impl Iterator<Item = (&'n [u8], T)>,
+        fields: impl Iterator<Item = (&'n [u8], T)>,
         mut write: impl FnMut(&mut Self, T) -> Result<(), Stop>,
     ) -> Result<(), Stop> {
-        self.container(*b"{}", members, |writer, (name, value)| {
+        self.container(*b"{}", fields, |writer, (name, value)| {
             writer.string(name)?;
             writer.out.push(b':');
             writer.out.extend_from_slice(writer.style.map_or(&[], |style| style.space));

@@ -81,7 +81,7 @@ impl Builder {
         }
     }
 
-    /// Adds the name of a member. Its value must follow.
+    /// Adds the name of a field. Its value must follow.
     #[inline]
     pub fn name(&mut self, name: &[u8], is_plain: bool) -> Result<(), Refusal> {
         if name.len() > NAME_MAX_BYTES {
@@ -103,7 +103,7 @@ impl Builder {
         Ok(Open { tag, start, entry: self.buffer.len(), count: 0, name_bits: 0, large: None })
     }
 
-    /// Ends an entry of a container. A repeated name replaces the value of the earlier member.
+    /// Ends an entry of a container. A repeated name replaces the value of the earlier field.
     #[inline]
     pub fn end_entry(&mut self, open: &mut Open) -> Result<(), Refusal> {
         if open.large.is_none()
@@ -166,7 +166,7 @@ impl Builder {
             Value::Array(array) => array.edit().push(value),
             _ => match container.node().find(Key::Name(name)) {
                 Some((place, _)) => container.edit_child(place, &mut |old| *old = std::mem::take(&mut value)),
-                None => container.add_member(name, value),
+                None => container.add_field(name, value),
             },
         }
         self.held_bytes += container.size_bytes();

@@ -80,19 +80,19 @@ impl Value {
         }
     }
 
-    /// Replaces the value at the end of these keys. The last key may name a new member.
+    /// Replaces the value at the end of these keys. The last key may name a new field.
     pub fn put(&mut self, keys: &[Key<'_>], new: &Self, trash: &mut Trash) {
         let Some((key, rest)) = keys.split_first() else { return trash.replace(self, new.clone()) };
         if let Some((position, _)) = self.node().find(*key) {
             self.edit_child(position, &mut |child| child.put(rest, new, trash));
             self.settle();
         } else if let Key::Name(name) = key {
-            self.add_member(name, new.clone());
+            self.add_field(name, new.clone());
         }
     }
 
-    /// Adds a member with a new name to an object.
-    pub fn add_member(&mut self, name: &[u8], value: Self) {
+    /// Adds a field with a new name to an object.
+    pub fn add_field(&mut self, name: &[u8], value: Self) {
         if let (Self::Packed(bytes), Self::Packed(new)) = (&mut *self, &value) {
             let mut encoded = Vec::with_capacity(name.len() + 5);
             packed::push_string(&mut encoded, name);
@@ -171,7 +171,7 @@ impl Value {
                 (None, _) => {
                     let mut value = Self::empty(packed::OBJECT);
                     value.merge(change.node, trash);
-                    self.add_member(change.name, value);
+                    self.add_field(change.name, value);
                 }
             }
         }

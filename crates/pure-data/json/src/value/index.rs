@@ -1,4 +1,4 @@
-//! The places of the members of an object, sorted by hash and then by name.
+//! The places of the fields of an object, sorted by hash and then by name.
 //!
 //! A search compares names only where hashes are equal. So a client that chooses colliding names still gets a
 //! binary search. The entries are in pages, so a change moves few bytes.

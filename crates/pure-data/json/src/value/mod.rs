@@ -4,7 +4,7 @@
 //!  Value ─┬─ Packed   a whole subtree of at most 4 KB, in one block
 //!         ├─ Text     a long string
 //!         ├─ Array    runs of at most 128 elements  ─┐
-//!         └─ Object   groups of 16 members ──────────┴─▶ Block: packed values, and links to Values
+//!         └─ Object   groups of 16 fields ──────────┴─▶ Block: packed values, and links to Values
 //!                     and an index of their names
 //! ```
 //!

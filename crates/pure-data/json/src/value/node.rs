@@ -42,7 +42,7 @@ pub enum Content<'a> {
     Object,
 }
 
-/// An element of an array, or a member of an object.
+/// An element of an array, or a field of an object.
 #[derive(Clone, Copy, Debug)]
 pub struct Child<'a> {
     pub(crate) position: usize,

@@ -1,6 +1,6 @@
-//! A large object. Each new member gets the next place, so the places keep the order of the members.
+//! A large object. Each new field gets the next place, so the places keep the order of the fields.
 //!
-//! A removal leaves a hole. When there are more holes than members, a sweep begins, which moves the members
+//! A removal leaves a hole. When there are more holes than fields, a sweep begins, which moves the fields
 //! to the front. Each removal pays for a few steps of the sweep. So no command waits for all of it.
 
 use super::block::{Block, Slot};
@@ -21,7 +21,7 @@ pub struct Object {
     groups: Vec<Part<Group>>,
     index: Index,
     length: u32,
-    /// The place of the next new member.
+    /// The place of the next new field.
     end: u32,
     /// The holes that the running sweep has collected.
     gap: Option<Range<u32>>,
@@ -49,7 +49,7 @@ impl Object {
         self.clone_bytes() + self.parts_bytes + self.index.parts_bytes()
     }
 
-    /// Finds a member and its place.
+    /// Finds a field and its place.
     pub fn find(&self, name: &[u8]) -> Option<(usize, Node<'_>)> {
         let hash = hash(name);
         if self.is_indexed() {
@@ -74,9 +74,9 @@ impl Object {
         None
     }
 
-    /// The first member at this place or after it.
+    /// The first field at this place or after it.
     pub fn first_from(&self, place: usize) -> Option<Child<'_>> {
-        (place..self.end as usize).find_map(|place| member(&self.groups, place))
+        (place..self.end as usize).find_map(|place| field(&self.groups, place))
     }
 
     #[inline]
@@ -86,7 +86,7 @@ impl Object {
         group.block.slot(start)
     }
 
-    /// Adds a member with a new name.
+    /// Adds a field with a new name.
     pub fn push(&mut self, name: &[u8], value: Value) {
         let place = self.end as usize;
         let was_indexed = self.is_indexed();
@@ -99,13 +99,13 @@ impl Object {
         self.length += 1;
         if self.is_indexed() {
             let new_places = if was_indexed { place } else { 0 }..=place;
-            for child in new_places.filter_map(|place| member(&self.groups, place)) {
+            for child in new_places.filter_map(|place| field(&self.groups, place)) {
                 self.index.insert(child.name, child.position, names(&self.groups));
             }
         }
     }
 
-    /// Changes a member. It is removed if it becomes absent.
+    /// Changes a field. It is removed if it becomes absent.
     pub fn edit(&mut self, place: usize, edit: &mut dyn FnMut(&mut Value)) {
         let (mut value, entry) = self.change(place, |group| group.take(place));
         edit(&mut value);
@@ -131,9 +131,9 @@ impl Object {
         };
         for place in (gap.end..self.end).take(steps) {
             gap.end += 1;
-            if member(&self.groups, place as usize).is_some() {
+            if field(&self.groups, place as usize).is_some() {
                 if gap.start < place {
-                    self.move_member(place as usize, gap.start as usize);
+                    self.move_field(place as usize, gap.start as usize);
                 }
                 gap.start += 1;
             }
@@ -171,7 +171,7 @@ impl Object {
 
     #[inline(always)]
     fn node_if_named(&self, place: usize, name: &[u8]) -> Option<(usize, Node<'_>)> {
-        member(&self.groups, place)
+        field(&self.groups, place)
             .filter(|child| packed::is_same(child.name, name))
             .map(|child| (place, child.node))
     }
@@ -189,7 +189,7 @@ impl Object {
         result
     }
 
-    /// Puts a member into a hole. The index does not change.
+    /// Puts a field into a hole. The index does not change.
     fn fill(&mut self, place: usize, name: &[u8], value: Value) {
         let mut encoded = Vec::with_capacity(name.len() + 5);
         packed::push_string(&mut encoded, name);
@@ -199,7 +199,7 @@ impl Object {
         });
     }
 
-    fn move_member(&mut self, place: usize, hole: usize) {
+    fn move_field(&mut self, place: usize, hole: usize) {
         let name = names(&self.groups)(place).to_vec();
         if self.is_indexed() {
             self.index.set_place(&name, hole, names(&self.groups));
@@ -228,14 +228,14 @@ impl Group {
         std::hint::black_box([64, 128, 192].map(|at| entry.get(at).copied()));
     }
 
-    /// The offset of the value of a member.
+    /// The offset of the value of a field.
     #[inline]
     fn value_start(&self, place: usize) -> usize {
         let start = self.range(place).start;
         start + packed::name(&self.block.bytes()[start..]).1
     }
 
-    /// Takes the value of a member, and returns it with the range of its bytes. [`Group::replace`] must
+    /// Takes the value of a field, and returns it with the range of its bytes. [`Group::replace`] must
     /// follow.
     fn take(&mut self, place: usize) -> (Value, Range<usize>) {
         let start = self.value_start(place);
@@ -263,9 +263,9 @@ impl Contents for Group {
     }
 }
 
-/// The member at a place, unless it is a hole.
+/// The field at a place, unless it is a hole.
 #[inline(always)]
-fn member(groups: &[Part<Group>], place: usize) -> Option<Child<'_>> {
+fn field(groups: &[Part<Group>], place: usize) -> Option<Child<'_>> {
     let group = &*groups[place / GROUP_PLACES];
     let entry = Some(&group.block.bytes()[group.range(place)]).filter(|entry| !entry.is_empty())?;
     let (name, name_bytes) = packed::name(entry);

@@ -39,7 +39,7 @@ pub const LENGTH_MAX: usize = 0xfff;
 pub const HEADER_BYTES: usize = 3;
 /// These limits keep the search in a packed container short.
 const ELEMENTS_MAX: usize = 255;
-const MEMBERS_MAX: usize = 64;
+const FIELDS_MAX: usize = 64;
 
 /// The characters of a float. The last one fills half a byte.
 const FLOAT_CHARACTERS: &[u8; 16] = b"0123456789.-e   ";
@@ -92,7 +92,7 @@ pub fn name(entry: &[u8]) -> (&[u8], usize) {
 #[inline(always)]
 pub fn find(value: &[u8], key: Key<'_>) -> Option<(usize, Range<usize>)> {
     match (key, value[0]) {
-        (Key::Name(name), OBJECT..) => find_member(value, name),
+        (Key::Name(name), OBJECT..) => find_field(value, name),
         (Key::Index(index), ARRAY..OBJECT) => {
             let position = super::resolve(index, count(value))?;
             Some((position, entry(value, position).1))
@@ -102,7 +102,7 @@ pub fn find(value: &[u8], key: Key<'_>) -> Option<(usize, Range<usize>)> {
 }
 
 #[inline(always)]
-fn find_member(object: &[u8], wanted: &[u8]) -> Option<(usize, Range<usize>)> {
+fn find_field(object: &[u8], wanted: &[u8]) -> Option<(usize, Range<usize>)> {
     let mut position = 0;
     let mut start = HEADER_BYTES;
     loop {
@@ -158,7 +158,7 @@ pub fn count(container: &[u8]) -> usize {
 }
 
 pub fn entries_max(tag: u8) -> usize {
-    if tag >= OBJECT { MEMBERS_MAX } else { ELEMENTS_MAX }
+    if tag >= OBJECT { FIELDS_MAX } else { ELEMENTS_MAX }
 }
 
 /// The header of a container, if it can be packed. `size_bytes` includes the header.

@@ -19,7 +19,7 @@ fn colliding_names_are_found_and_keep_their_order() {
     let name =
         |number: usize| format!("{}{number}", if number.is_multiple_of(3) { "other" } else { "colliding" });
     let mut object = Value::empty(packed::OBJECT);
-    (0..900).for_each(|number| object.add_member(name(number).as_bytes(), integer(number)));
+    (0..900).for_each(|number| object.add_field(name(number).as_bytes(), integer(number)));
     (0..900).filter(|number| number % 4 != 0).for_each(|number| remove(&mut object, &name(number)));
     for number in 0..900 {
         let found =
@@ -36,7 +36,7 @@ fn updates_do_not_let_the_memory_grow() {
     let mut array = Value::empty(packed::ARRAY);
     let mut first_bytes = [0; 2];
     for number in 1000..7000 {
-        object.add_member(number.to_string().as_bytes(), integer(number));
+        object.add_field(number.to_string().as_bytes(), integer(number));
         array.insert_elements(array.node().count() / 2, &[integer(number)]);
         array.settle();
         if number < 1500 {

@@ -18,7 +18,7 @@ pub enum Role {
     Cursor,
 }
 
-/// The keys on which the user of a command needs rights.
+/// The keys on which the user of a command needs permissions.
 #[derive(Debug, Default)]
 pub struct Reach {
     pub prefixes: Vec<Vec<u8>>,

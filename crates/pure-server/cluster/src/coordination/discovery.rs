@@ -1,7 +1,7 @@
 //! Meets the nodes at the addresses of `cluster-join`. Gossip introduces all others.
 //!
 //! A node searches until the cluster is founded, and later only if it has lost its coordinator.
-//! The coordinator also searches while shards lack members. So a cluster at its goal asks no name server.
+//! The coordinator also searches while shards lack members. So a cluster at its goal asks no DNS server.
 
 use super::{Output, STATUS_VALID_MS, Turn, is_founded, is_running, running_nodes};
 use crate::{ClusterView, Contact, NodeId};
@@ -11,7 +11,7 @@ use std::net::IpAddr;
 
 /// The interval between two rounds of a node that knows no cluster.
 const FIRST_INTERVAL_MS: u64 = 500;
-/// An answer of a name server is used for this time.
+/// An answer of a DNS server is used for this time.
 const ANSWER_MS: u64 = 1000;
 
 /// A cluster that has called this node gets this time to meet it. That covers several of its rounds.

@@ -1,13 +1,13 @@
 //! The connections of the bus, the nodes to which they belong, and the addresses of these nodes.
 //!
-//! If a stranger answers on the link to a known node, that node gets the flag `noaddr` and fails like a
-//! silent one. Its last address is tried once a second. PONG announces the address of its sender as PING
+//! If an unrelated node answers on the link to a known node, that node gets the flag `noaddr` and fails like
+//! a silent one. Its last address is tried once a second. PONG announces the address of its sender as PING
 //! does. A handshake gets at least five seconds, where Redis allows one.
 
 use super::effects::{Action, Effect};
 use super::gossip::Extent;
 use super::name_search::NameSearch;
-use super::process_death::{DeathSigns, record_stranger};
+use super::process_death::{DeathSigns, record_unrelated_node};
 use super::state::State;
 use crate::messages::{Body, Header, MESSAGE_TYPES, Message};
 use crate::tables::{Capability, Node};
@@ -339,7 +339,7 @@ impl Links {
                 );
                 state.log(LogLevel::Warning, text);
                 state.changed();
-                return Peer::Wrong(record_stranger(state, key).map(Box::new));
+                return Peer::Wrong(record_unrelated_node(state, key).map(Box::new));
             }
             return Peer::Wrong(None);
         }
@@ -504,7 +504,8 @@ impl Links {
         Some(link)
     }
 
-    /// Tries the last address of a node again, at which a stranger has answered. The node may return there.
+    /// Tries the last address of a node again, at which an unrelated node has answered. The node may return
+    /// there.
     fn retry_lost_address(&mut self, state: &mut State, key: NodeKey) {
         let now = state.now();
         let Some(node) = state.node_mut(key) else { return };

@@ -46,7 +46,7 @@ impl DeathSigns {
 }
 
 /// Records that another node answers at the address of a node.
-pub(super) fn record_stranger(state: &mut State, key: NodeKey) -> Option<Effect> {
+pub(super) fn record_unrelated_node(state: &mut State, key: NodeKey) -> Option<Effect> {
     state.node(key).filter(|node| node.data_received.is_some() && node.accepted_link.is_none())?;
     suspect_at_once(state, key, "its links broke, and another node has its address")
 }

@@ -271,7 +271,7 @@ impl Outputs {
 
 const OK: Option<Result<&str, &str>> = Some(Ok("OK"));
 /// The number of a node that is not in the cluster.
-const STRANGER: u32 = 9;
+const UNKNOWN_NODE: u32 = 9;
 
 fn name(node: u32) -> NodeName {
     id(node).as_bytes()[..].into()

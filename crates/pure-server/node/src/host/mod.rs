@@ -631,11 +631,11 @@ pub trait Configuration {
 
 /// Connections to other servers, for MIGRATE.
 pub trait Remote {
-    /// Whether [`Remote::open`] would wait for a name server.
+    /// Whether [`Remote::open`] would wait for a DNS server.
     /// The shell then calls `Node::lookup_ended`, at the latest after the timeout.
     fn is_looking_up(&mut self, host: &str, port: u16, timeout_ms: u64) -> bool;
 
-    /// Returns all addresses of a name, or `None` while the name server is being asked. Never waits.
+    /// Returns all addresses of a name, or `None` while the DNS server is being asked. Never waits.
     fn addresses(&mut self, host: &str) -> Option<Vec<IpAddr>> {
         Some(host.parse().into_iter().collect())
     }

@@ -14,7 +14,7 @@ const ANY: usize = usize::MAX;
 pub fn rules() -> ListedRules {
     let mut rules = ListedRules::new(refusal);
     let key = Route::Key(1);
-    // twemproxy has no rights for single commands.
+    // twemproxy has no permissions for single commands.
     let mut add = |names: &str, words, route| rules.add(Access::Write, names, words, route);
     add("ping quit", 1..=1, Route::Here);
     add("auth", 2..=2, Route::Here);

@@ -1,4 +1,4 @@
-//! The rights of clients in the files of predixy. A password selects an entry.
+//! The permissions of clients in the files of predixy. A password selects an entry.
 
 use shoal_acl::PasswordHash;
 

@@ -26,7 +26,7 @@ pub enum CommandList {
     Full,
 }
 
-/// The source of the rights of clients.
+/// The source of the permissions of clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Login {
     /// One password allows everything.

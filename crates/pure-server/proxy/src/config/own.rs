@@ -225,12 +225,12 @@ impl Keys {
         }
     }
 
-    fn tag(&mut self) -> Result<HashTag, ConfigError> {
-        let tag = self.converted("hash_tag", "two characters", |text| {
+    fn hash_tag(&mut self) -> Result<HashTag, ConfigError> {
+        let hash_tag = self.converted("hash_tag", "two characters", |text| {
             let &[open, close] = text.as_bytes() else { return None };
             Some(HashTag { open, close })
         })?;
-        Ok(tag.unwrap_or(HashTag { open: b'{', close: b'}' }))
+        Ok(hash_tag.unwrap_or(HashTag { open: b'{', close: b'}' }))
     }
 
     /// Must be called after all keys have been read.
@@ -361,7 +361,7 @@ fn read_ring(keys: &mut Keys, servers: Value) -> Result<RingConfig, ConfigError>
     let distributions = "a valid distribution: ketama, modula, random";
     Ok(RingConfig {
         hash: keys.converted("hash", &hashes, KeyHash::from_name)?.unwrap_or(KeyHash::Murmur),
-        tag: Some(keys.tag()?),
+        hash_tag: Some(keys.hash_tag()?),
         distribution: keys
             .converted("distribution", distributions, Distribution::from_name)?
             .unwrap_or_default(),
@@ -401,7 +401,7 @@ mod tests {
         let server = |address, name: &str, weight| RingServer { address, name: name.to_owned(), weight };
         let ring = RingConfig {
             hash: KeyHash::Md5,
-            tag: Some(HashTag { open: b'<', close: b'>' }),
+            hash_tag: Some(HashTag { open: b'<', close: b'>' }),
             distribution: Distribution::Modula,
             ejects: true,
             servers: vec![

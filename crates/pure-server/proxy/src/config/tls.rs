@@ -13,7 +13,7 @@ pub struct TlsConfig {
     pub certificate_file: String,
     pub key_file: String,
     /// The authorities that have signed the certificates of clients and servers.
-    pub authority_file: String,
+    pub ca_file: String,
     /// Whether clients must show a certificate.
     pub auth_clients: AuthClients,
 }
@@ -25,7 +25,7 @@ impl Default for TlsConfig {
             servers: false,
             certificate_file: String::new(),
             key_file: String::new(),
-            authority_file: String::new(),
+            ca_file: String::new(),
             auth_clients: AuthClients::Yes,
         }
     }

@@ -1,7 +1,7 @@
 //! A pool with its clients, without the sockets.
 //!
 //! ```text
-//!  clients ──▶ requests.rs: rights, own commands ──▶ Relay ──▶ Upstream ──▶ servers
+//!  clients ──▶ requests.rs: permissions, own commands ──▶ Relay ──▶ Upstream ──▶ servers
 //!                                      Discovery ── views ──────▲
 //! ```
 //!
@@ -13,11 +13,11 @@ mod discovery;
 mod info;
 mod limits;
 mod own_commands;
+mod permissions;
 mod predixy;
 mod raw;
 mod report;
 mod requests;
-mod rights;
 mod scripts;
 #[cfg(test)]
 mod tests;
@@ -71,8 +71,8 @@ pub enum Action {
 struct Client {
     raw: Option<RawTransaction>,
     load: Load,
-    /// The place of its rights in the configuration of predixy. `None` means those of new clients.
-    rights: Option<usize>,
+    /// The place of its permissions in the configuration of predixy. `None` means those of new clients.
+    permissions: Option<usize>,
     scripts: ClientScripts,
 }
 
@@ -135,7 +135,7 @@ impl ProxyServer {
         let has_new_servers = !config.has_same_servers(&self.config);
         let old = std::mem::replace(&mut self.config, config);
         self.relay.set_dialect(self.config.dialect.relay);
-        self.keep_rights(&old);
+        self.keep_permissions(&old);
         self.use_limits();
         if !has_new_servers {
             return;

@@ -41,7 +41,7 @@ impl ProxyServer {
         };
         let call =
             Call { now, client, command, is_read: access == Access::Read, route, request, restriction: &[] };
-        if let Err(refusal) = self.check_rights(&call, access) {
+        if let Err(refusal) = self.check_permissions(&call, access) {
             return self.relay().refuse_request(now, client, &request, &refusal);
         }
         if route != Route::Here && self.memory.refuses(now.monotonic) {

@@ -176,16 +176,16 @@ mod tests {
     #[test]
     fn only_an_earlier_state_of_the_lost_data_is_evidence() {
         let lost = Lineage::of_empty_server().with_stream(id(b'a'), 100);
-        let stranger = Lineage::of_empty_server().with_stream(id(b'b'), 5);
+        let unrelated = Lineage::of_empty_server().with_stream(id(b'b'), 5);
         let relative = Lineage::of_empty_server().with_stream(id(b'a'), 50);
         for (start, own, expected) in [
-            (Start::Empty, &stranger, true),
+            (Start::Empty, &unrelated, true),
             (Start::Empty, &relative, false),
             (Start::Place(id(b'a'), 100), &relative, true),
             (Start::Place(id(b'a'), 101), &relative, false),
-            (Start::Place(id(b'b'), 1), &stranger, false),
-            (Start::Founder(id(b'c').descending_from(id(b'a'))), &stranger, true),
-            (Start::Founder(id(b'b')), &stranger, false),
+            (Start::Place(id(b'b'), 1), &unrelated, false),
+            (Start::Founder(id(b'c').descending_from(id(b'a'))), &unrelated, true),
+            (Start::Founder(id(b'b')), &unrelated, false),
         ] {
             let changed = ChangedKeys::decode(&ChangedKeys::new(start, 0).encode()).unwrap();
             assert_eq!(changed.precedes(&lost, own, &SlotRanges::all()), expected, "{start:?}");

@@ -215,7 +215,7 @@ fn saved_users(fixture: &mut Fixture) -> Vec<String> {
 }
 
 #[test]
-fn users_have_rights_and_are_saved() {
+fn users_have_permissions_and_are_saved() {
     let mut fixture = Fixture::new(Config::default());
     let admin = fixture.connect();
     let guest = fixture.connect();

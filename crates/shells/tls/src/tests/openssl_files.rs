@@ -2,7 +2,7 @@
 
 use super::*;
 
-/// Each case begins with the authority `root`, and with `own.crt` that it has signed.
+/// Each case begins with the CA `root`, and with `own.crt` that it has signed.
 const PRELUDE: &str = r#"
 key='-newkey ec -pkeyopt ec_paramgen_curve:P-256'
 root() { openssl req -x509 $key -nodes -keyout $1.key -out $1.crt -subj /CN=${2:-$1}; }

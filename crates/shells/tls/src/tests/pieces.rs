@@ -175,13 +175,13 @@ fn writing_works_between_the_records_of_a_ticket() {
 }
 
 #[test]
-fn a_ticket_does_not_outlive_its_authority() {
+fn a_ticket_does_not_outlive_its_ca() {
     let (_directory, settings) = made();
     let mut tls = Tls::load(&settings).unwrap();
     Arc::make_mut(&mut tls.client).resumption = rustls::client::Resumption::default();
     for is_trusted in [true, true, false] {
         if !is_trusted {
-            tls.authorities = Arc::new(authorities::Authorities::new(Vec::new()));
+            tls.cas = Arc::new(cas::CertificateAuthorities::new(Vec::new()));
         }
         let [mut server, mut client] = begin(&tls);
         client.write_all(b"x").unwrap();

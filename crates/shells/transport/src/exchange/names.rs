@@ -114,10 +114,10 @@ mod tests {
 
     #[test]
     fn a_lookup_is_awaited_until_the_timeout() {
-        let name_server = Arc::new(Barrier::new(2));
-        let answers = Arc::clone(&name_server);
+        let dns = Arc::new(Barrier::new(2));
+        let answers = Arc::clone(&dns);
         let look_up = move |_: &str| {
-            name_server.wait();
+            dns.wait();
             Ok(vec!["127.0.0.9:0".parse().unwrap()])
         };
         let mut names = TargetNames::new(Resolver::with_lookup(|| (), look_up));

@@ -264,16 +264,17 @@ fn the_healthy_shards_are_restored_while_one_is_down() {
 
 /// A tunnel to one node has this effect, if a local cluster has the addresses of the others.
 #[test]
-fn a_stranger_at_the_address_of_a_primary_gets_no_key() {
-    let [cluster, strangers] = [2, 1].map(|count| Cluster::start(vec![Cluster::setup(Kind::Shoal); count]));
+fn an_unrelated_node_at_the_address_of_a_primary_gets_no_key() {
+    let [cluster, unrelated_nodes] =
+        [2, 1].map(|count| Cluster::start(vec![Cluster::setup(Kind::Shoal); count]));
     cluster.join(2);
-    strangers.join(1);
-    let (source, stranger) = (Server::shoal(""), &strangers.nodes[0]);
+    unrelated_nodes.join(1);
+    let (source, unrelated) = (Server::shoal(""), &unrelated_nodes.nodes[0]);
     call(&source, &format!("MSET {} 1 {} 2", key_of(0, 2, 0), key_of(1, 2, 0)));
     let (first, second) = (&cluster.nodes[0], &cluster.nodes[1]);
-    call(second, &format!("CONFIG SET cluster-announce-port {}", stranger.port()));
-    wait_for("the address is known", LATER, || call(first, "CLUSTER NODES").contains(&stranger.address()));
+    call(second, &format!("CONFIG SET cluster-announce-port {}", unrelated.port()));
+    wait_for("the address is known", LATER, || call(first, "CLUSTER NODES").contains(&unrelated.address()));
     let text = saved(&source).run(&format!("restore TARGET {} --partial", first.address()));
     assert!(text.contains("Another node than"), "{text}");
-    assert_eq!([first, stranger].map(|node| call(node, "DBSIZE")), ["1", "0"]);
+    assert_eq!([first, unrelated].map(|node| call(node, "DBSIZE")), ["1", "0"]);
 }

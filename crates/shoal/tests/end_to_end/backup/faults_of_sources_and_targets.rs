@@ -89,13 +89,13 @@ fn a_paused_and_a_busy_server_are_saved() {
 
 #[test]
 fn the_data_before_a_wrong_replicaof_stay() {
-    let (server, stranger, target) =
+    let (server, unrelated, target) =
         (Server::shoal(""), Server::shoal("repl-diskless-sync-delay 0"), Target::directory());
     call(&server, "SET own 1");
-    call(&stranger, "MSET foreign 1 more 2");
+    call(&unrelated, "MSET foreign 1 more 2");
     let backup = format!("backup {} TARGET --keep 0s", server.address());
     target.run(&backup);
-    call(&server, &format!("REPLICAOF 127.0.0.1 {}", stranger.port()));
+    call(&server, &format!("REPLICAOF 127.0.0.1 {}", unrelated.port()));
     assert!(target.run(&backup).contains("has backups of other servers"));
     target.run(&backup);
     let other = Server::shoal("");

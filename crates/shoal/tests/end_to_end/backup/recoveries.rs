@@ -69,8 +69,8 @@ fn a_backup_gives_back_what_a_restarted_server_has_lost() {
     restart_and_write(&mut server);
     target.run(&backup);
     server.wait_for_info("persistence", "unresolved_losses", "1");
-    let stranger = Server::shoal("");
-    target.refuse(&format!("recover {} --backup TARGET", stranger.address()), "has never read");
+    let unrelated = Server::shoal("");
+    target.refuse(&format!("recover {} --backup TARGET", unrelated.address()), "has never read");
     check_recovery(&target, &server, &format!("recover {}", server.address()));
     let recover = format!("recover {} --backup TARGET", server.address());
     assert!(target.run(&recover).contains("No loss is unresolved"));
@@ -420,14 +420,14 @@ fn a_flush_that_an_old_snapshot_has_undone_is_not_repeated() {
 }
 
 #[test]
-fn a_replica_that_has_moved_gives_its_lost_keys_to_no_stranger() {
+fn a_replica_that_has_moved_gives_its_lost_keys_to_no_unrelated_node() {
     let (mut primary, replica) = primary_and_replica();
     crash(&mut primary, &replica, "SET k lost");
-    let stranger = Server::shoal(LINES);
-    call(&replica, &format!("REPLICAOF 127.0.0.1 {}", stranger.port()));
-    wait_for_new_stream(&stranger, &replica);
-    recover(&stranger, "").unwrap_err();
-    assert_eq!(call(&stranger, "DBSIZE"), "0");
+    let unrelated = Server::shoal(LINES);
+    call(&replica, &format!("REPLICAOF 127.0.0.1 {}", unrelated.port()));
+    wait_for_new_stream(&unrelated, &replica);
+    recover(&unrelated, "").unwrap_err();
+    assert_eq!(call(&unrelated, "DBSIZE"), "0");
 }
 
 #[test]

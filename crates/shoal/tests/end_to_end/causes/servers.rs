@@ -49,7 +49,7 @@ pub fn a_port_without_tls() -> Scene {
     Scene::new([Server::shoal("")], |scene| scene.set_options(&[])).with(&["--tls", "--insecure"])
 }
 
-pub fn an_unknown_authority() -> Scene {
+pub fn an_unknown_ca() -> Scene {
     let other = Certificates::new("other");
     with_certificates(Certificates::new("own")).with_tls(&other.options()).keeping(other)
 }

@@ -14,8 +14,8 @@ const TYPE_PING: u8 = 0;
 const TYPE_PONG: u8 = 1;
 const TYPE_MEET: u8 = 2;
 
-/// CLUSTER MEET connects the nodes in a chain, and then all nodes know each other. PING, PONG, MEET and FAIL go through the
-/// client port plus 10000.
+/// CLUSTER MEET connects the nodes in a chain, and then all nodes know each other. PING, PONG, MEET and FAIL
+/// go through the client port plus 10000.
 #[test]
 fn gossip_messages() {
     let mut cluster = Cluster::start((0..4).map(|_| Cluster::setup(Kind::Shoal)).collect());
@@ -45,7 +45,7 @@ fn gossip_messages() {
     assert!((1..4).all(|index| sent(index, "meet_received") > 0), "who was met");
     assert_eq!(sent(0, "meet_received"), 0);
 
-    answer_to_a_stranger(&cluster);
+    answer_to_an_unrelated_node(&cluster);
 
     for index in 0..3 {
         let (first, last) = crate::support::cluster::share(index, 3);
@@ -163,7 +163,8 @@ fn jitter_no_failover(network: Option<Network>) {
     wait_for("it follows when it is back", LATER, || cluster.role(0).as_deref() == Some("slave"));
 }
 
-/// DEBUG CLUSTERLINK KILL closes links of one or both directions. Pending messages are lost, and the nodes connect again.
+/// DEBUG CLUSTERLINK KILL closes links of one or both directions. Pending messages are lost, and the nodes
+/// connect again.
 #[test]
 fn links_can_be_killed() {
     let cluster = Cluster::of_six("");
@@ -208,7 +209,7 @@ fn two_primaries_cannot_elect(former: Cluster) {
 }
 
 /// Sends a MEET to a bus port as an unknown node. The answer is a PONG with the specified bytes.
-fn answer_to_a_stranger(cluster: &Cluster) {
+fn answer_to_an_unrelated_node(cluster: &Cluster) {
     let node = &cluster.nodes[3];
     let known = cluster.table(3).len();
     let mut stream = TcpStream::connect((node.host(), node.bus_port())).unwrap();

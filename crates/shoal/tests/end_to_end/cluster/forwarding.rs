@@ -175,7 +175,7 @@ fn messages_and_invalidations_come_from_all_nodes() {
 }
 
 #[test]
-fn a_user_of_the_first_node_has_only_its_rights_on_the_owner() {
+fn a_user_of_the_first_node_has_only_its_permissions_on_the_owner() {
     let nodes = Nodes::of(vec![Cluster::setup(Kind::Shoal).password("secret"); 3], None);
     let (key, other) = (format!("{{{}}}own", keys()[1]), format!("{{{}}}other", keys()[1]));
     nodes.cluster.nodes[0].call(&["ACL", "SETUSER", "app", "on", ">word", "~*own", "+@all", "-del"]);

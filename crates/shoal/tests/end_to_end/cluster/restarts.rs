@@ -34,15 +34,15 @@ fn a_primary_returns_empty_or_with_an_old_snapshot() {
 }
 
 #[test]
-fn a_stranger_takes_the_address_of_a_primary() {
+fn an_unrelated_node_takes_the_address_of_a_primary() {
     let mut cluster = Cluster::of_six("cluster-fast-failure-detection no");
     write(&cluster, "new");
-    let mut stranger = cluster.nodes.swap_remove(0);
-    stranger.kill();
-    fs::remove_file(stranger.path("nodes.conf")).unwrap();
-    let _ = fs::remove_file(stranger.path("nodes.conf-journal"));
-    stranger.start();
-    assert_eq!(stranger.call(&["CLUSTER", "ADDSLOTSRANGE", "0", "16383"]), "OK");
+    let mut unrelated = cluster.nodes.swap_remove(0);
+    unrelated.kill();
+    fs::remove_file(unrelated.path("nodes.conf")).unwrap();
+    let _ = fs::remove_file(unrelated.path("nodes.conf-journal"));
+    unrelated.start();
+    assert_eq!(unrelated.call(&["CLUSTER", "ADDSLOTSRANGE", "0", "16383"]), "OK");
     cluster.nodes[1].wait_for_log("mismatching sender ID");
     let reply = cluster.nodes[1].call(&["GET", &key_of(0, 3, 0)]);
     assert!(reply.starts_with("CLUSTERDOWN") || reply.ends_with(&cluster.nodes[3].address()), "{reply}");

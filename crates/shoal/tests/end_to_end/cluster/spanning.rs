@@ -397,7 +397,7 @@ fn blocked_clients_get_each_element_once() {
 }
 
 #[test]
-fn a_span_has_the_rights_of_its_client() {
+fn a_span_has_the_permissions_of_its_client() {
     let nodes = Nodes::of(vec![Cluster::setup(Kind::Shoal).password("secret"); 3], None);
     nodes.cluster.nodes[0].call(&["ACL", "SETUSER", "app", "on", ">word", "~a", "~b", "+@all"]);
     let mut client = nodes.connect(0);

@@ -133,10 +133,10 @@ fn commands_without_a_single_reply_are_refused() {
     ] {
         console.assert_refuses("command", &json!({"line": line, "confirmed": true}), 422, text);
     }
-    let stranger = Server::shoal("");
+    let unrelated = Server::shoal("");
     console.assert_refuses(
         "command",
-        &json!({"line": "PING", "node": stranger.address()}),
+        &json!({"line": "PING", "node": unrelated.address()}),
         422,
         "does not know",
     );

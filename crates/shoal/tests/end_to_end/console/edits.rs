@@ -169,7 +169,7 @@ fn no_write_of_another_client_is_lost() {
 }
 
 #[test]
-fn edits_need_the_option_the_rights_and_a_confirmation() {
+fn edits_need_the_option_the_permissions_and_a_confirmation() {
     let server =
         Server::shoal("user reader on >secret ~* +@all -@write\nuser adder on >secret ~* +@all -srem");
     call(&server, "SADD set a");

@@ -73,7 +73,7 @@ fn a_step_is_bounded_and_loses_no_key() {
 }
 
 #[test]
-fn binary_names_and_missing_rights_are_reported() {
+fn binary_names_and_missing_permissions_are_reported() {
     let server = Server::shoal("user blind on >secret ~* +@all -memory\nuser none on >secret +@all -scan");
     let mut client = server.connect();
     client.send_raw(b"SET \"*\\xff\\x00\\x00b\" 1\r\n");

@@ -30,7 +30,7 @@ fn only_matching_keys_are_deleted(kind: Kind) {
 }
 
 #[test]
-fn a_deletion_needs_the_option_the_rights_and_a_confirmation() {
+fn a_deletion_needs_the_option_the_permissions_and_a_confirmation() {
     let server = Server::shoal("user reader on >secret ~* +@all -@write");
     server.call(&["SET", "a", "b"]);
     let all = json!({"pattern": "*", "confirmed": true});

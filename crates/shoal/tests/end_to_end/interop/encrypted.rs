@@ -63,12 +63,12 @@ fn java_client_with_tls() {
 #[ignore = "needs client libraries"]
 fn rust_client_with_tls() {
     let (own, server) = start();
-    let [authority, certificate, key] = own.paths().map(|path| std::fs::read(path).unwrap());
+    let [ca, certificate, key] = own.paths().map(|path| std::fs::read(path).unwrap());
     let client = Client::build_with_tls(
         format!("rediss://app:secret@localhost:{}", server.tls_port()),
         TlsCertificates {
             client_tls: Some(ClientTlsConfig { client_cert: certificate, client_key: key }),
-            root_cert: Some(authority),
+            root_cert: Some(ca),
         },
     );
     let mut connection = client.unwrap().get_connection().unwrap();

@@ -3,8 +3,8 @@
 use crate::support::{Kind, Server, Setup};
 use std::fs;
 
-/// The rules use each kind of rule: several passwords, a hash, kinds of access to keys, channels, categories, subcommands, first
-/// arguments and selectors.
+/// The rules use each kind of rule: several passwords, a hash, kinds of access to keys, channels, categories,
+/// subcommands, first arguments and selectors.
 const USERS: [&str; 5] = [
     "anna on >secret >second ~cache:* %R~log:* &news:* &chat +@read +@write -del",
     "ben on nopass ~* &* +@all -@dangerous +config|get -client|id",
@@ -43,8 +43,8 @@ fn list(server: &Server) -> Vec<String> {
     lines.map(|line| line.replace(" sanitize-payload", "")).collect()
 }
 
-/// The same words in each line, in the order of the alphabet. Redis 7.0 shows the commands of a user in another order after each
-/// start.
+/// The same words in each line, in the order of the alphabet. Redis 7.0 shows the commands of a user in
+/// another order after each start.
 fn sorted(list: &[String]) -> Vec<Vec<String>> {
     let words = |line: &String| {
         let line = line.replace('(', "( ").replace(')', " )");
@@ -56,7 +56,7 @@ fn sorted(list: &[String]) -> Vec<Vec<String>> {
 }
 
 /// The requests that each user may run.
-fn rights(server: &Server) -> Vec<String> {
+fn permissions(server: &Server) -> Vec<String> {
     let mut client = server.connect();
     let mut allowed = Vec::new();
     for user in USERS.iter().map(|line| line.split(' ').next().unwrap()).chain(["default"]) {
@@ -76,15 +76,15 @@ const WAYS: [[Kind; 3]; 2] =
 
 /// Compares the users of each server with those of the one before it. `save` writes the file.
 fn check_exchange(mut server: Server, kinds: [Kind; 3], save: &[&str]) {
-    let (mut lines, first_rights) = (list(&server), rights(&server));
+    let (mut lines, first_permissions) = (list(&server), permissions(&server));
     assert_eq!(lines.len(), USERS.len() + 1);
-    assert!(first_rights.len() > REQUESTS.len(), "{first_rights:#?}");
+    assert!(first_permissions.len() > REQUESTS.len(), "{first_permissions:#?}");
     for kind in &kinds[1..] {
         assert_eq!(server.call(save), "OK");
         server.kill();
         server.hand_over(*kind);
         server.start();
-        assert_eq!(rights(&server), first_rights, "{kind:?} of {kinds:?}");
+        assert_eq!(permissions(&server), first_permissions, "{kind:?} of {kinds:?}");
         let before = std::mem::replace(&mut lines, list(&server));
         assert_eq!(sorted(&lines), sorted(&before), "{kind:?} of {kinds:?}");
         if *kind == Kind::Shoal {

@@ -98,7 +98,7 @@ fn a_missing_shard_is_an_error_and_a_failover_is_not() {
 }
 
 #[test]
-fn a_user_gets_no_series_that_the_rights_forbid() {
+fn a_user_gets_no_series_that_the_permissions_forbid() {
     let nodes = filled(0);
     for node in &nodes.cluster.nodes {
         node.call(&["ACL", "SETUSER", "few", "on", "nopass", "+@all", "~s1", "~s2"]);

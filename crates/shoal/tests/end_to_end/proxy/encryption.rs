@@ -11,11 +11,11 @@ for_each_kind! {
 
 /// A proxy over the server on this port. All its connections use TLS.
 fn encrypted(own: &Certificates, server_port: u16) -> Proxy {
-    let [authority, certificate, key] = own.paths();
+    let [ca, certificate, key] = own.paths();
     Proxy::start(Program::Shoal, 1, |ports| {
         format!(
             "[pools.alpha]\nlisten = \"127.0.0.1:{}\"\nservers = [\"127.0.0.1:{server_port}\"]\ntls = true\n\
-             server_tls = true\ntls_ca_cert_file = \"{authority}\"\ntls_cert_file = \"{certificate}\"\n\
+             server_tls = true\ntls_ca_cert_file = \"{ca}\"\ntls_cert_file = \"{certificate}\"\n\
              tls_key_file = \"{key}\"\n",
             ports[0].number()
         )

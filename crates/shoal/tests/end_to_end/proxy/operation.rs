@@ -74,7 +74,8 @@ fn the_end_waits_for_open_requests() {
     assert!(idle.try_read().is_none());
 }
 
-/// Scripts send all requests, and then only read. After SELECT, the next request waits for the earlier replies.
+/// Scripts send all requests, and then only read. After SELECT, the next request waits for the earlier
+/// replies.
 #[test]
 fn requests_before_the_end_of_the_input_are_answered() {
     let server = Server::shoal("");
@@ -108,9 +109,10 @@ fn large_replies_and_hot_keys_come_from_all_servers() {
     assert_eq!(client.text(&["COMMANDLOG", "LEN", "large-reply"]), "0");
 }
 
-/// The server sees only the password of the proxy. The proxy checks the rights of each client, also in transactions and scripts.
+/// The server sees only the password of the proxy. The proxy checks the permissions of each client, also in
+/// transactions and scripts.
 #[test]
-fn users_have_their_own_rights() {
+fn users_have_their_own_permissions() {
     let server = Setup::shoal().password("inner").start();
     let users = "users = [\"default off\", \"anna on >secret ~a* %R~b* +@all -flushall\"]";
     let proxy = start(&[&server], "", &format!("server_password = \"inner\"\n{users}"));

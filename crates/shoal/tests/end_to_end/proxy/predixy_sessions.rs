@@ -1,7 +1,7 @@
 //! The recorded sessions with predixy. `predixy.md` has the requests and the replies.
 //!
-//! The proxy differs in these points: it accepts all commands as plain lines, it reads requests as Redis does, subscribers get the
-//! messages of all channels, and one slow command does not delay others.
+//! The proxy differs in these points: it accepts all commands as plain lines, it reads requests as Redis
+//! does, subscribers get the messages of all channels, and one slow command does not delay others.
 
 use crate::proxy::pool::Proxy;
 use crate::proxy::replay::{self, Check, nothing_happens};
@@ -84,11 +84,11 @@ fn sessions_with_one_group(kind: Kind) {
 }
 
 fn sessions_with_passwords(kind: Kind) {
-    let authority = "Authority {\nAuth {\nMode read\nKeyPrefix Info\n}\nAuth abc {\nMode write\n}\nAuth def {\nMode write\n\
+    let ca = "Authority {\nAuth {\nMode read\nKeyPrefix Info\n}\nAuth abc {\nMode write\n}\nAuth def {\nMode write\n\
         ReadKeyPrefix \"User Stats\"\nWriteKeyPrefix User\n}\nAuth \"#a complex password#\" {\nMode admin\n}\n}";
     let servers = [Setup::new(kind).start(), Setup::new(kind).start()];
     let both = [&servers[0], &servers[1]];
-    let proxy = over(&both, authority, "");
+    let proxy = over(&both, ca, "");
     play(&proxy, "Authority", |row, reply| row.contains("CONFIG") && reply.contains("Bind"), nothing_happens);
     let only = over(&both, "Authority {\nAuth abc {\nMode admin\n}\n}", "");
     play(&only, "Authority without a default entry", |_, _| false, nothing_happens);

@@ -1,4 +1,4 @@
-//! Sentinels with users, and servers that give Sentinels only the rights that they need.
+//! Sentinels with users, and servers that give Sentinels only the permissions that they need.
 
 use crate::support::sentinels::NAME;
 use crate::support::{Kind, LATER, Server, Setup, Watched, wait_for};
@@ -8,10 +8,10 @@ for_each_kind! {
     users_survive_a_restart,
 }
 
-/// The rights that Redis documents for the user of Sentinels on a server.
+/// The permissions that Redis documents for the user of Sentinels on a server.
 const ON_SERVERS: &str = "allchannels +multi +slaveof +ping +exec +subscribe +config|rewrite +role +publish +info \
                           +client|setname +client|kill +script|kill";
-/// The rights that Sentinels need among themselves.
+/// The permissions that Sentinels need among themselves.
 const ON_SENTINELS: &str = "allchannels +ping +publish +client|setname +sentinel|is-master-down-by-addr";
 
 fn list(server: &Server) -> Vec<String> {
@@ -97,12 +97,12 @@ fn check_failover(servers: Kind) {
 }
 
 #[test]
-fn few_rights_are_enough_on_shoal() {
+fn few_permissions_are_enough_on_shoal() {
     check_failover(Kind::Shoal);
 }
 
 #[test]
 #[ignore = "needs Redis"]
-fn few_rights_are_enough_on_redis() {
+fn few_permissions_are_enough_on_redis() {
     check_failover(Kind::Redis);
 }

@@ -224,10 +224,10 @@ fn protected_mode_refuses_remote_clients_as_root() {
     let network = crate::support::Network::create();
     let address = network.outside.clone();
     let server = Setup::shoal().conf(&format!("bind 127.0.0.1 {address}")).start();
-    let mut stranger = Connection::open(&address, server.port()).unwrap();
-    let answer = stranger.read().as_text().unwrap_or_default().into_owned();
+    let mut unrelated = Connection::open(&address, server.port()).unwrap();
+    let answer = unrelated.read().as_text().unwrap_or_default().into_owned();
     assert!(answer.starts_with("DENIED Redis is running in protected mode"), "{answer}");
-    assert!(stranger.try_read().is_none(), "and then the connection ends");
+    assert!(unrelated.try_read().is_none(), "and then the connection ends");
     assert_eq!(server.call(&["CONFIG", "SET", "protected-mode", "no"]), "OK");
     assert_eq!(Connection::open(&address, server.port()).unwrap().text(&["PING"]), "PONG");
     assert_eq!(server.call(&["CONFIG", "SET", "protected-mode", "yes", "requirepass", "secret"]), "OK");

@@ -4,7 +4,7 @@ use super::options::{Options, Readers};
 use super::server::{ServerConfiguration, open};
 use shoal_client::{Address, ClientError, cluster_nodes};
 use shoal_protocol::cluster_nodes::Node;
-use shoal_protocol::slot::tag_of_slot;
+use shoal_protocol::slot::hash_tag_of_slot;
 use shoal_terminal::exit::{Outcome, fail};
 use shoal_terminal::output::{err, out};
 use std::sync::RwLock;
@@ -22,10 +22,10 @@ pub(super) struct LoadedNode {
 
 impl LoadedNode {
     /// The hash tag of one of its slots, chosen by `random`.
-    pub(super) fn tag(&self, random: &mut fastrand::Rng) -> [u8; 3] {
+    pub(super) fn hash_tag(&self, random: &mut fastrand::Rng) -> [u8; 3] {
         let slots = self.slots.read().unwrap_or_else(std::sync::PoisonError::into_inner);
         let slot = if slots.is_empty() { 0 } else { slots[random.usize(..slots.len())] };
-        tag_of_slot(slot)
+        hash_tag_of_slot(slot)
     }
 }
 

@@ -280,9 +280,9 @@ impl<'a> Worker<'a> {
             None => self.random.u64(..shared.key_count),
         });
         if let Some(member) = shared.members.get(client.target)
-            && shared.template.has_tags()
+            && shared.template.has_hash_tags()
         {
-            shared.template.set_tag(body, member.tag(&mut self.random));
+            shared.template.set_hash_tag(body, member.hash_tag(&mut self.random));
         }
         client.written = 0;
         client.pending = shared.pipeline + client.pending_prefix;
@@ -382,7 +382,7 @@ impl<'a> Worker<'a> {
         let target = self.clients[index].target;
         let address =
             self.shared.members.get(target).map(|member| member.address.to_string()).unwrap_or_default();
-        if !moved || !self.shared.template.has_tags() {
+        if !moved || !self.shared.template.has_hash_tags() {
             return Err(LoadError::new(format!("Error from server {address}: {error}")));
         }
         if (self.shared.refresh)() {

@@ -24,7 +24,7 @@ pub(super) const RANDOM_PLACEHOLDERS: [&[u8]; 10] = [
 /// The tests that Redis 7.0 does not have. They run only if `-t` names them.
 const OPTIONAL: [&str; 2] = ["mget", "xadd"];
 /// In cluster mode, the hash tag of one of the node's slots replaces this text.
-const TAG_PLACEHOLDER: &[u8] = b"{tag}";
+const HASH_TAG_PLACEHOLDER: &[u8] = b"{tag}";
 
 /// A test of the default suite.
 pub(super) struct Test {
@@ -144,7 +144,7 @@ pub(super) struct Template {
     /// Otherwise it repeats the last one.
     random_offsets: Vec<(usize, Option<usize>)>,
     /// The offsets of the three-byte hash tags in the body.
-    tag_offsets: Vec<usize>,
+    hash_tag_offsets: Vec<usize>,
 }
 
 impl Template {
@@ -163,9 +163,9 @@ impl Template {
                 random_offsets.push((offset, is_new.then_some(index)));
             }
         }
-        let tag_offsets: Vec<usize> =
-            find(in_cluster, TAG_PLACEHOLDER).iter().map(|offset| offset + 1).collect();
-        Self { prefix: Vec::new(), prefix_replies: 0, body, random_offsets, tag_offsets }
+        let hash_tag_offsets: Vec<usize> =
+            find(in_cluster, HASH_TAG_PLACEHOLDER).iter().map(|offset| offset + 1).collect();
+        Self { prefix: Vec::new(), prefix_replies: 0, body, random_offsets, hash_tag_offsets }
     }
 
     /// Adds a command to what a new connection sends first.
@@ -175,8 +175,8 @@ impl Template {
     }
 
     /// Whether requests name a slot.
-    pub(super) fn has_tags(&self) -> bool {
-        !self.tag_offsets.is_empty()
+    pub(super) fn has_hash_tags(&self) -> bool {
+        !self.hash_tag_offsets.is_empty()
     }
 
     /// Puts the next numbers into a copy of the body.
@@ -193,9 +193,9 @@ impl Template {
     }
 
     /// Puts a hash tag into a copy of the body.
-    pub(super) fn set_tag(&self, body: &mut [u8], tag: [u8; 3]) {
-        for &offset in &self.tag_offsets {
-            body[offset..offset + tag.len()].copy_from_slice(&tag);
+    pub(super) fn set_hash_tag(&self, body: &mut [u8], hash_tag: [u8; 3]) {
+        for &offset in &self.hash_tag_offsets {
+            body[offset..offset + hash_tag.len()].copy_from_slice(&hash_tag);
         }
     }
 }
@@ -235,7 +235,7 @@ mod tests {
         let template = Template::new(&request, 2, true, true);
         let mut body = template.body.clone();
         template.randomize(&mut body, |_| 0);
-        template.set_tag(&mut body, *b"abc");
+        template.set_hash_tag(&mut body, *b"abc");
         let one = b"*3\r\n$3\r\nSET\r\n$22\r\nkey:{abc}:000000000000\r\n$3\r\nxyz\r\n";
         assert_eq!(body, one.repeat(2));
         let mut body = template.body.clone();
@@ -248,7 +248,7 @@ mod tests {
     #[test]
     fn without_random_keys_the_placeholder_stays() {
         let template = Template::new(&find("GET").request(b"", false, false), 1, false, false);
-        assert!(template.random_offsets.is_empty() && !template.has_tags());
+        assert!(template.random_offsets.is_empty() && !template.has_hash_tags());
         assert!(String::from_utf8_lossy(&template.body).contains("key:__rand_int__"));
         assert!(String::from_utf8_lossy(&find("ZADD").request(b"", false, false)).contains("\r\n0\r\n"));
     }

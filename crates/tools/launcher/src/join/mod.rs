@@ -141,7 +141,7 @@ pub(crate) fn down(options: &DirectoryOptions) -> Outcome<i32> {
     let status = Status::of_cluster(&directory);
     if status.is_stopped() {
         crate::console::stop(&directory);
-        say(&format!("No node in {directory} was running.\n{}", stop::strangers(&directory)));
+        say(&format!("No node in {directory} was running.\n{}", stop::unrelated_process(&directory)));
         return Ok(0);
     }
     stop::warn(&status);

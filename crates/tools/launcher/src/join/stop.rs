@@ -32,7 +32,7 @@ pub(super) fn warn(status: &Status) {
 }
 
 /// A sentence about a process of another directory at the port of a stopped node. Empty without one.
-pub(super) fn strangers(directory: &DataDirectory) -> String {
+pub(super) fn unrelated_process(directory: &DataDirectory) -> String {
     let is_taken = |port: &u16| {
         TcpListener::bind(("0.0.0.0", *port)).is_err_and(|error| error.kind() == io::ErrorKind::AddrInUse)
     };

@@ -21,7 +21,7 @@ pub(super) fn make(directory: &DataDirectory) -> Outcome {
 
 /// The certificates of a cluster with TLS.
 pub(super) fn find(directory: &DataDirectory) -> Option<MadeFiles> {
-    Some(MadeFiles::within(&directory.path(TLS_DIRECTORY))).filter(|files| files.authority.exists())
+    Some(MadeFiles::within(&directory.path(TLS_DIRECTORY))).filter(|files| files.ca.exists())
 }
 
 /// The options for clients of a cluster with TLS, with a leading space.
@@ -33,6 +33,6 @@ pub(super) fn client_options(directory: &DataDirectory) -> String {
 /// Uses TLS for the connections of this program, if the nodes do.
 pub(super) fn trust(directory: &DataDirectory) -> Outcome {
     let Some(files) = find(directory) else { return Ok(()) };
-    let file = files.authority.to_string_lossy().into_owned();
+    let file = files.ca.to_string_lossy().into_owned();
     connection::use_tls(None, Trust::Files { file, directory: String::new() })
 }

@@ -135,12 +135,12 @@ fn config_text(directory: &DataDirectory, plan: &Plan, port: u16, role: Option<S
     };
     let ports = match certificates::find(directory) {
         None => format!("port {port}"),
-        Some(MadeFiles { authority, certificate, key }) => format!(
+        Some(MadeFiles { ca, certificate, key }) => format!(
             "port 0\ntls-port {port}\ntls-cert-file {}\ntls-key-file {}\ntls-ca-cert-file {}\n\
              tls-auth-clients optional\ntls-replication yes{}",
             path(certificate),
             path(key),
-            path(authority),
+            path(ca),
             if plan.is_cluster() { "\ntls-cluster yes" } else { "" }
         ),
     };

@@ -350,7 +350,7 @@ fn start_console(directory: &DataDirectory, plan: &Plan, options: &UpOptions) ->
     console::start(directory, &options.console, |command| {
         command.arg(format!("127.0.0.1:{}", plan.sentinel_ports().next().unwrap_or(plan.port)));
         if let Some(files) = certificates::find(directory) {
-            command.args(["--tls", "--cacert"]).arg(files.authority);
+            command.args(["--tls", "--cacert"]).arg(files.ca);
         }
     })
 }

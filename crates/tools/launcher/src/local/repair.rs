@@ -3,7 +3,7 @@
 //!
 //! ```text
 //!   what each node says ──► replicas take over from lost nodes ──► lost nodes are forgotten
-//!                       ──► strangers meet ──► new empty nodes become replicas
+//!                       ──► unrelated nodes meet ──► new empty nodes become replicas
 //! ```
 //! Nothing here needs a guess about data. What is left then is for the user, and the launcher names it.
 
@@ -37,27 +37,27 @@ pub(super) fn repair(
         fail!("the nodes need a password. Give it in REDISCLI_AUTH");
     }
     announce_bus_ports(&ask_all(plan));
-    // This comes before strangers meet. A new node on the port of a lost one refuses its replicas only as
-    // long as it is a stranger.
+    // This comes before unrelated nodes meet. A new node on the port of a lost one refuses its replicas only
+    // as long as it is an unrelated node.
     let mut done = replace_lost(plan, interrupt)?;
     let all = ask_all(plan);
-    let strangers = strangers(&all);
-    if strangers.is_empty() {
+    let unknown_nodes = unknown_nodes(&all);
+    if unknown_nodes.is_empty() {
         return Ok(done);
     }
     let Some(hub) = hub(&all) else { return Ok(done) };
-    progress.show("Bringing the nodes together", &format!("{} are apart", strangers.len()));
-    for stranger in &strangers {
-        if !(is_changing && is_bare(stranger)) {
-            done.push(format!("127.0.0.1:{} had left the cluster, and belongs to it again.", stranger.port));
+    progress.show("Bringing the nodes together", &format!("{} are apart", unknown_nodes.len()));
+    for unknown in &unknown_nodes {
+        if !(is_changing && is_bare(unknown)) {
+            done.push(format!("127.0.0.1:{} had left the cluster, and belongs to it again.", unknown.port));
         }
-        introduce(stranger, hub);
+        introduce(unknown, hub);
     }
     let subject =
         "the nodes to meet. A firewall may block their bus ports (port + 10000), or their secrets differ.";
-    interrupt.wait_until(subject, STEP_TIMEOUT, || self::strangers(&ask_all(plan)).is_empty())?;
+    interrupt.wait_until(subject, STEP_TIMEOUT, || self::unknown_nodes(&ask_all(plan)).is_empty())?;
     if plan.replicas > 0 && !is_changing {
-        for bare in strangers.into_iter().filter(|stranger| is_bare(stranger)) {
+        for bare in unknown_nodes.into_iter().filter(|unknown| is_bare(unknown)) {
             done.extend(make_replica(plan, bare.port, interrupt)?);
         }
     }
@@ -161,7 +161,7 @@ fn hub(all: &[Answer]) -> Option<&Answer> {
 
 /// The nodes that some node of the cluster does not know.
 /// A node with the slots of others is left out, because one of them would lose its keys.
-fn strangers(all: &[Answer]) -> Vec<&Answer> {
+fn unknown_nodes(all: &[Answer]) -> Vec<&Answer> {
     let Some(hub) = hub(all) else { return Vec::new() };
     let cluster = Vec::from_iter(all.iter().filter(|one| know_each_other(hub, one)));
     let is_foreign = |one: &Answer| {
@@ -261,11 +261,11 @@ mod tests {
     }
 
     #[test]
-    fn strangers_are_found() {
+    fn unknown_nodes_are_found() {
         let all = ["a1 master 0-9", "b2 master 10-16383", "c3 slave=a1"];
         let whole = [view(1, "a1", &all), view(2, "b2", &all), view(3, "c3", &all)];
-        assert!(strangers(&whole).is_empty());
-        let ports = |views: &[Answer]| strangers(views).iter().map(|view| view.port).collect::<Vec<_>>();
+        assert!(unknown_nodes(&whole).is_empty());
+        let ports = |views: &[Answer]| unknown_nodes(views).iter().map(|view| view.port).collect::<Vec<_>>();
         // The others have forgotten node 3, which still knows them.
         let forgotten = [view(1, "a1", &all[..2]), view(2, "b2", &all[..2]), whole[2].clone()];
         assert_eq!(ports(&forgotten), [3]);

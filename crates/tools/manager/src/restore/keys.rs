@@ -28,7 +28,7 @@ const KEY_EXISTS_ADVICE: &str = "\n*** --cluster-replace puts the backup's value
 const CLOCKS_APART_MAX_MS: u64 = 10_000;
 /// The number of words in the longest RESTORE.
 const WORDS_MAX: usize = 8;
-/// No pattern of a user with limited rights matches this key.
+/// No pattern of a user with limited permissions matches this key.
 const UNUSUAL_KEY: &[u8] = b"\x01\xff";
 /// The first encoding that Redis 7.0 does not know.
 const FIRST_NEWER_LAYOUT: u8 = 20;

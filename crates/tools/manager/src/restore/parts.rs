@@ -5,7 +5,7 @@ use super::delivery::{Answer, Delivery, Request};
 use super::division::{Division, Indivisible, Pipeline};
 use crate::error::{Outcome, fail};
 use shoal_protocol::ErrorCode;
-use shoal_protocol::slot::{key_slot, tag_of_slot};
+use shoal_protocol::slot::{hash_tag_of_slot, key_slot};
 use shoal_protocol::value::Value;
 
 /// The errors that follow from lost or repeated commands. The key is then built again.
@@ -139,7 +139,7 @@ pub(super) fn name_beside(key: &[u8]) -> Vec<u8> {
             return name;
         }
     }
-    [b"{", tag_of_slot(slot).as_slice(), b"}shoal-restore"].concat()
+    [b"{", hash_tag_of_slot(slot).as_slice(), b"}shoal-restore"].concat()
 }
 
 #[cfg(test)]

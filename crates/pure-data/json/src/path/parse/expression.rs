@@ -173,8 +173,8 @@ impl Parser<'_> {
             && !name.is_empty()
         {
             let object = PathSegment { descends: *descends, selector: Selector::Name(name.into()) };
-            let member = query.steps.remove(query.steps.len() - 1);
-            return Ok(Expression::Tilde(Box::new(Tilde { parents: query, member, object })));
+            let field = query.steps.remove(query.steps.len() - 1);
+            return Ok(Expression::Tilde(Box::new(Tilde { parents: query, field, object })));
         }
         if self.take("~") {
             calls.push(Call::without_arguments(Function::Keys));

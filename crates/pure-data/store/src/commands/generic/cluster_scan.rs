@@ -6,7 +6,7 @@
 use super::scan::{ScanOptions, Scanned, Texts, find_keys, reply_with_cursor, reply_with_page};
 use crate::context::KeyContext;
 use shoal_protocol::number::parse_i64;
-use shoal_protocol::slot::{SLOT_COUNT, key_slot, tag_of_slot};
+use shoal_protocol::slot::{SLOT_COUNT, hash_tag_of_slot, key_slot};
 use shoal_protocol::{Arguments, ErrorReply, Outcome, SlotCursor};
 
 const INVALID_CURSOR: ErrorReply = ErrorReply::new("ERR Invalid cursor");
@@ -45,7 +45,7 @@ pub fn cluster_scan(
     let only = named.or_else(|| options.only_slot());
     let cursor_at = |(slot, position): (u16, u64)| {
         let origin = if position == 0 { "0" } else { origin };
-        format!("{origin}-{{{}}}-{position}", tag_of_slot(slot).escape_ascii())
+        format!("{origin}-{{{}}}-{position}", hash_tag_of_slot(slot).escape_ascii())
     };
     let (next, keys) = if cursor == b"0" {
         (Some((only.unwrap_or(0), 0)), Texts::default())

@@ -128,9 +128,9 @@ impl Belonging {
         extensions: &Extensions,
     ) -> bool {
         // A new cluster has slots before it has a cluster ID, and gets that from a node that it knows.
-        let is_stranger = || state.nodes().find(&header.sender).is_none();
+        let is_unknown = || state.nodes().find(&header.sender).is_none();
         let is_of_new_cluster =
-            || state.config().joins() && state.nodes().voters().next().is_some() && is_stranger();
+            || state.config().joins() && state.nodes().voters().next().is_some() && is_unknown();
         let has_other_cluster_id = extensions.cluster_id.is_some_and(|cluster_id| {
             self.cluster_id.map_or_else(is_of_new_cluster, |own| own != cluster_id)
         });
@@ -141,7 +141,7 @@ impl Belonging {
                 self.cluster_id.is_some()
                     && extensions.cluster_id.is_none()
                     && has_other_list(state, extensions)
-                    && is_stranger()
+                    && is_unknown()
             }
             (_, None) => false,
         };

@@ -22,7 +22,7 @@ fn a_changed_own_address_is_noticed_and_announced() {
     assert!(!outputs.saves().is_empty());
     // A ping of an unknown node does not change the address. Only the operator changes an announced address.
     let mut bench = Bench::new(0);
-    ping_at(&mut bench, 1, STRANGER, "10.9.9.9");
+    ping_at(&mut bench, 1, UNKNOWN_NODE, "10.9.9.9");
     assert_eq!(&*bench.me().host, "10.0.0.0");
     let pongs =
         bench.configure(ClusterConfig { announce_host: Some("192.0.2.7".into()), ..config() }).messages;
@@ -50,7 +50,7 @@ fn an_address_that_another_cluster_uses_now_merges_nothing() {
     let known = |bench: &Bench| (bench.machine.state.nodes().len(), bench.machine.current_epoch());
     let entries = vec![GossipEntry { pong_received_s: 9, ..entry(8, NodeFlags::PRIMARY) }];
     let gossip = Gossip { entries, ..Gossip::default() };
-    let header = Header { sender: id(STRANGER), config_epoch: 99, ..in_epoch(1, 99) };
+    let header = Header { sender: id(UNKNOWN_NODE), config_epoch: 99, ..in_epoch(1, 99) };
     let outputs = bench.receive_on(bench.link(1), header.clone(), Body::Pong(gossip.clone()));
     assert!(outputs.all.iter().any(|output| matches!(output, Output::Close { .. })));
     assert!(bench.node(1).flags.has(NodeFlags::NO_ADDRESS));

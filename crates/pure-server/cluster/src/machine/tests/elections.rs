@@ -56,8 +56,8 @@ fn a_repeated_request_gets_the_same_vote() {
 fn an_ignored_vote_request_is_logged() {
     let mut bench = Bench::new(0);
     let link = bench.accept(100, "10.0.0.9", "10.0.0.0");
-    let outputs = bench.receive_on(link, in_epoch(STRANGER, 7), Body::AuthRequest);
-    let text = format!("Ignoring vote request from unknown node {}", id(STRANGER));
+    let outputs = bench.receive_on(link, in_epoch(UNKNOWN_NODE, 7), Body::AuthRequest);
+    let text = format!("Ignoring vote request from unknown node {}", id(UNKNOWN_NODE));
     assert_eq!(pick!(outputs.all, Output::Log { text, .. } => text), [&text]);
 }
 

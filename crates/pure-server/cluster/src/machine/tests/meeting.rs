@@ -12,9 +12,9 @@ fn meeting_adds_a_node_on_both_sides() {
     let [(link, 17000)] = outputs.connects("10.0.0.9")[..] else { panic!("{outputs:?}") };
     assert_eq!(pick!(outputs.all, Output::Connect { own_host, .. } => &**own_host), ["10.0.0.8"]);
     assert!(matches!(bench.give(Input::LinkOpened { link }).first().body, Body::Meet(_)));
-    let header = Header { slots: Arc::default(), ..stranger() };
+    let header = Header { slots: Arc::default(), ..unknown_sender() };
     bench.receive_on(link, header.clone(), Body::Pong(Gossip::default()));
-    assert_eq!((bench.node(1).id, bench.node(1).flags), (id(STRANGER), NodeFlags::PRIMARY));
+    assert_eq!((bench.node(1).id, bench.node(1).flags), (id(UNKNOWN_NODE), NodeFlags::PRIMARY));
 
     let mut other = Bench::start(ClusterConfig::default(), None);
     let link = other.accept(1, "10.0.0.9", "10.0.0.1");
@@ -51,7 +51,7 @@ fn a_joining_node_learns_about_all_nodes() {
     let mut bench = Bench::new(0);
     let accepted = bench.accept(100, "10.0.0.9", "10.0.0.0");
     let told_after = |bench: &mut Bench, body: fn(Gossip) -> Body| {
-        let outputs = bench.receive_on(accepted, stranger(), body(Gossip::default()));
+        let outputs = bench.receive_on(accepted, unknown_sender(), body(Gossip::default()));
         let Body::Pong(gossip) = &outputs.first().body else { panic!("{outputs:?}") };
         gossip.entries.len()
     };
@@ -62,16 +62,17 @@ fn a_joining_node_learns_about_all_nodes() {
     // The new node may have ignored earlier gossip, because it knew no other node then.
     let [(link, 17000)] = bench.after(100).connects("10.0.0.9")[..] else { panic!() };
     bench.give(Input::LinkOpened { link });
-    let outputs = bench.receive_on(link, stranger(), Body::Pong(Gossip::default()));
+    let outputs = bench.receive_on(link, unknown_sender(), Body::Pong(Gossip::default()));
     // The others learn about the new node at once, and will not ignore its messages.
-    let introduces = |gossip: &Gossip| gossip.entries.len() == 1 && gossip.entries[0].node == id(STRANGER);
+    let introduces =
+        |gossip: &Gossip| gossip.entries.len() == 1 && gossip.entries[0].node == id(UNKNOWN_NODE);
     assert_eq!(outputs.gossip().filter(|(_, gossip)| introduces(gossip)).count(), 5);
     assert_eq!(told_after(&mut bench, Body::Ping), 5, "all others");
     assert_eq!(told_after(&mut bench, Body::Ping), 3, "some of them, as in all messages");
 }
 
-fn stranger() -> Header {
-    Header { sender: id(STRANGER), port: 7000, bus_port: 17000, config_epoch: 0, ..in_epoch(1, 0) }
+fn unknown_sender() -> Header {
+    Header { sender: id(UNKNOWN_NODE), port: 7000, bus_port: 17000, config_epoch: 0, ..in_epoch(1, 0) }
 }
 
 #[test]
@@ -120,7 +121,7 @@ fn a_node_keeps_its_first_cluster_id_and_ignores_other_clusters() {
     };
     let mut bench = Bench::new(0);
     let link = bench.accept(100, "10.0.0.9", "10.0.0.0");
-    bench.receive_on(link, stranger(), Body::Ping(marked(5)));
+    bench.receive_on(link, unknown_sender(), Body::Ping(marked(5)));
     assert_eq!(
         bench.machine.identity.facts(&bench.machine.state).cluster_id,
         None,
@@ -129,13 +130,13 @@ fn a_node_keeps_its_first_cluster_id_and_ignores_other_clusters() {
     bench.receive_on(bench.link(1), header(1), Body::Pong(marked(7)));
     bench.restart();
     let link = bench.accept(100, "10.0.0.9", "10.0.0.0");
-    let outputs = bench.receive_on(link, stranger(), Body::Meet(marked(5)));
+    let outputs = bench.receive_on(link, unknown_sender(), Body::Meet(marked(5)));
     assert_eq!(pick!(outputs.all, Output::Close { link } => *link), [link]);
     assert_eq!((outputs.messages.len(), bench.machine.state.nodes().len()), (0, 6));
     let foreigner = bench.machine.identity.facts(&bench.machine.state).foreigner;
-    assert_eq!(*foreigner.unwrap(), format!("10.0.0.9:{}", stranger().port));
+    assert_eq!(*foreigner.unwrap(), format!("10.0.0.9:{}", unknown_sender().port));
     let link = bench.accept(101, "10.0.0.9", "10.0.0.0");
-    let outputs = bench.receive_on(link, stranger(), Body::Meet(marked(7)));
+    let outputs = bench.receive_on(link, unknown_sender(), Body::Meet(marked(7)));
     assert_eq!(
         outputs.gossip().map(|(_, gossip)| gossip.extensions.cluster_id).collect::<Vec<_>>(),
         [Some(7)]

@@ -181,12 +181,12 @@ fn only_a_current_replica_replaces_a_crashed_primary_at_once() {
 }
 
 #[test]
-fn a_node_whose_address_a_stranger_has_fails_and_can_return() {
+fn a_node_whose_address_an_unrelated_node_has_fails_and_can_return() {
     let mut bench = Bench::new(0);
     bench.pong(header(1));
     bench.receive_on(
         bench.link(1),
-        Header { sender: id(STRANGER), ..header(1) },
+        Header { sender: id(UNKNOWN_NODE), ..header(1) },
         Body::Pong(Gossip::default()),
     );
     bench.report(2, 1);
@@ -248,7 +248,7 @@ fn a_successor_inherits_a_late_claim_only_with_its_keys() {
 #[test]
 fn a_primary_with_a_file_from_before_its_promotion_is_not_believed() {
     for (primary, config_epoch, owner) in
-        [(4, 1, Some(1)), (4, 2, Some(1)), (STRANGER, 1, Some(1)), (4, 7, None), (2, 1, None)]
+        [(4, 1, Some(1)), (4, 2, Some(1)), (UNKNOWN_NODE, 1, Some(1)), (4, 7, None), (2, 1, None)]
     {
         let mut bench = Bench::new(0);
         bench.pong(Header { primary: Some(id(primary)), config_epoch, ..header(1) });
@@ -261,7 +261,7 @@ fn a_primary_that_returns_as_the_replica_of_a_spare_is_not_believed() {
     let mut bench = Bench::new(0);
     bench.configure(ClusterConfig { join_digest: crate::join_digest("list"), ..config() });
     let spare = Header { primary: None, config_epoch: 9, slots: Arc::default(), ..header(5) };
-    let extensions = Extensions { shard_id: Some(id(STRANGER)), ..Extensions::default() };
+    let extensions = Extensions { shard_id: Some(id(UNKNOWN_NODE)), ..Extensions::default() };
     bench.receive(spare, Body::Pong(extended(extensions)));
     bench.pong(Header { primary: Some(id(5)), config_epoch: 9, ..header(1) });
     assert_eq!(bench.owner(1), Some(1));

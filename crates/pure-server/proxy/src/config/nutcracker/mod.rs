@@ -107,7 +107,7 @@ fn read_entry(
         "hash" => ring.hash = KeyHash::from_name(text).ok_or_else(|| is_unknown("a valid hash"))?,
         "hash_tag" => {
             let &[open, close] = text.as_bytes() else { return Err(is_unknown("two characters")) };
-            ring.tag = Some(HashTag { open, close });
+            ring.hash_tag = Some(HashTag { open, close });
         }
         "distribution" => {
             ring.distribution =

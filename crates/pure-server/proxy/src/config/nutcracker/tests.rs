@@ -32,7 +32,7 @@ fn all_directives() {
     let tcp = |host: &str, port| Address::Tcp { host: host.to_owned(), port };
     let expected = RingConfig {
         hash: KeyHash::Murmur,
-        tag: Some(HashTag { open: b'{', close: b'}' }),
+        hash_tag: Some(HashTag { open: b'{', close: b'}' }),
         distribution: Distribution::Modula,
         ejects: true,
         servers: vec![

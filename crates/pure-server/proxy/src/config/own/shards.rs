@@ -50,7 +50,8 @@ pub fn read_groups(keys: &mut Keys, groups: Value) -> Result<ShardsConfig, Confi
     }
     let hash =
         keys.choice("hash", "crc16 or atol", &[("crc16", GroupHash::Crc16), ("atol", GroupHash::Atol)])?;
-    let spread = Spread { hash: hash.unwrap_or(GroupHash::Crc16), tag: Some(keys.tag()?), is_random: false };
+    let spread =
+        Spread { hash: hash.unwrap_or(GroupHash::Crc16), hash_tag: Some(keys.hash_tag()?), is_random: false };
     shards(keys, Layout::Groups { groups: list, spread, sentinels })
 }
 

@@ -13,7 +13,7 @@ pub fn read(keys: &mut Keys, listen: &Listen) -> Result<TlsConfig, ConfigError> 
         servers: keys.boolean("server_tls")?,
         certificate_file: keys.text("tls_cert_file")?.unwrap_or_default(),
         key_file: keys.text("tls_key_file")?.unwrap_or_default(),
-        authority_file: keys.text("tls_ca_cert_file")?.unwrap_or_default(),
+        ca_file: keys.text("tls_ca_cert_file")?.unwrap_or_default(),
         auth_clients: auth_clients.unwrap_or(AuthClients::Yes),
     };
     if tls.clients && matches!(listen, Listen::Unix { .. }) {
@@ -28,7 +28,7 @@ pub fn read(keys: &mut Keys, listen: &Listen) -> Result<TlsConfig, ConfigError> 
         (
             "tls_ca_cert_file",
             "the certificates of others are checked with it",
-            checks_others && tls.authority_file.is_empty(),
+            checks_others && tls.ca_file.is_empty(),
         ),
     ] {
         if is_missing {
@@ -57,7 +57,7 @@ mod tests {
             servers: true,
             certificate_file: "c".to_owned(),
             key_file: "k".to_owned(),
-            authority_file: "a".to_owned(),
+            ca_file: "a".to_owned(),
             auth_clients: AuthClients::Optional,
         };
         assert_eq!(read("a:2", keys), Ok(expected));
@@ -84,6 +84,6 @@ mod tests {
             assert!(error.contains(expected), "{keys}: {error}");
         }
         let without_checks = format!("tls = true\ntls_auth_clients = \"no\"\n{certificate}");
-        assert!(read("a:2", &without_checks).unwrap().authority_file.is_empty());
+        assert!(read("a:2", &without_checks).unwrap().ca_file.is_empty());
     }
 }

@@ -49,7 +49,7 @@ pub struct PredixyConfig {
     pub name: String,
     pub buffer_bytes: u32,
     pub local_centre: String,
-    /// The rights of clients, or `None` if all can do everything.
+    /// The permissions of clients, or `None` if all can do everything.
     pub authority: Option<Authority>,
     pub monitors: Vec<LatencyMonitor>,
     pub custom_commands: Vec<CustomCommand>,

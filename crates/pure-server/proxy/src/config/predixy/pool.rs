@@ -22,7 +22,7 @@ struct Rest<'a> {
     servers: Vec<ServerAddress>,
     groups: Vec<GroupConfig>,
     hash: Option<GroupHash>,
-    tag: Option<HashTag>,
+    hash_tag: Option<HashTag>,
     is_random: Option<bool>,
     databases: Option<&'a Entry>,
 }
@@ -91,7 +91,7 @@ impl Rest<'_> {
                 });
             }
             "hashtag" => {
-                self.tag = match line.value.as_bytes() {
+                self.hash_tag = match line.value.as_bytes() {
                     [] => None,
                     &[open, close] => Some(HashTag { open, close }),
                     _ => return Err(line.error("must have two characters")),
@@ -146,7 +146,7 @@ impl Rest<'_> {
         }
         let spread = Spread {
             hash: self.hash.unwrap_or(GroupHash::Crc16),
-            tag: self.tag,
+            hash_tag: self.hash_tag,
             is_random: self.is_random.unwrap_or_default(),
         };
         Ok(Layout::Groups { groups: self.groups, spread, sentinels: self.sentinels })

@@ -48,7 +48,7 @@ fn a_pool_behind_sentinels() {
         groups: vec![group("ooxx"), group("xxoo")],
         spread: Spread {
             hash: GroupHash::Crc16,
-            tag: Some(HashTag { open: b'{', close: b'}' }),
+            hash_tag: Some(HashTag { open: b'{', close: b'}' }),
             is_random: false,
         },
         sentinels: vec![server(26379, Some("hidden")), server(26380, Some("other"))],

@@ -1,4 +1,4 @@
-//! Users with few rights.
+//! Users with few permissions.
 
 use super::*;
 use crate::config::own;

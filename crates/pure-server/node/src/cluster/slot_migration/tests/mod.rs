@@ -7,7 +7,7 @@ use pair::{Pair, SLOT, SOURCE, TARGET, TARGET_NAME, show, state, view};
 use shoal_cluster::view::ViewRole;
 use shoal_cluster::{ClusterCommand, NodeId, NodeOrder, SlotRanges};
 use shoal_protocol::request::OwnedRequest;
-use shoal_protocol::slot::{key_slot, tag_of_slot};
+use shoal_protocol::slot::{hash_tag_of_slot, key_slot};
 use std::sync::Arc;
 
 #[test]
@@ -516,7 +516,7 @@ fn cursors_lead_through_the_slots() {
     Pair::new().source.check_all(&[
         ("SET b 1", "+OK"),
         ("SET a 1", "+OK"),
-        ("CLUSTERSCAN 0-{b}-0", &format!("[\"0-{{{}}}-0\", [\"b\"]]", tag_of_slot(3301).escape_ascii())),
+        ("CLUSTERSCAN 0-{b}-0", &format!("[\"0-{{{}}}-0\", [\"b\"]]", hash_tag_of_slot(3301).escape_ascii())),
         ("CLUSTERSCAN other-{b}-999999 MATCH {b}*", "[\"0\", []]"),
         ("CLUSTERSCAN other-{b}-999999 SLOT 3300", "[\"0\", [\"b\"]]"),
         ("CLUSTERSCAN 0-{c}-0", "-MOVED 7365 127.0.0.1:7001"),

@@ -32,7 +32,7 @@ struct Peer {
     is_called: bool,
 }
 
-pub(super) struct Strangers {
+pub(super) struct SecretCheck {
     security: SharedTls,
     log: Arc<dyn Log>,
     peers: HashMap<(Arc<str>, u16), Peer>,
@@ -45,7 +45,7 @@ pub(super) struct Strangers {
     warn_at: Instant,
 }
 
-impl Strangers {
+impl SecretCheck {
     pub fn new(security: SharedTls, log: Arc<dyn Log>) -> Self {
         let now = Instant::now();
         Self {

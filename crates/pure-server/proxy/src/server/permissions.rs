@@ -1,4 +1,4 @@
-//! The rights of clients: the users of `proxy.toml`, and the section `Authority` of `predixy.conf`.
+//! The permissions of clients: the users of `proxy.toml`, and the section `Authority` of `predixy.conf`.
 
 use super::ProxyServer;
 use crate::commands::Route;
@@ -24,24 +24,24 @@ impl ProxyServer {
     /// Whether a client can use a command with this key. `None` means that the command has no keys.
     fn permits(&self, call: &Call<'_>, access: Access, key: Option<&[u8]>) -> bool {
         let Some(authority) = self.authority() else { return true };
-        let entry = self.clients[call.client.0 as usize].rights.or_else(|| authority.default_entry());
+        let entry = self.clients[call.client.0 as usize].permissions.or_else(|| authority.default_entry());
         let entry: Option<&Entry> = entry.and_then(|entry| authority.0.get(entry));
         entry.is_some_and(|entry| entry.permits(access, key))
     }
 
     /// For each word of MGET or a similar request, whether the client cannot use it as a key.
-    /// Empty if the pool has no such rights.
+    /// Empty if the pool has no such permissions.
     pub(super) fn denied_words(&self, call: &Call<'_>, access: Access) -> Vec<bool> {
         let count = if self.authority().is_some() { call.request.len() } else { 0 };
         (0..count).map(|at| at > 0 && !self.permits(call, access, Some(call.request.argument(at)))).collect()
     }
 
-    /// Checks the rights for a request. Those for the keys of split commands follow later.
+    /// Checks the permissions for a request. Those for the keys of split commands follow later.
     ///
     /// # Errors
-    /// The reply to a client without the rights.
+    /// The reply to a client without the permissions.
     #[inline]
-    pub(super) fn check_rights(&mut self, call: &Call<'_>, access: Access) -> Result<(), ErrorReply> {
+    pub(super) fn check_permissions(&mut self, call: &Call<'_>, access: Access) -> Result<(), ErrorReply> {
         if self.config.dialect.login == Login::Users {
             return match call.command {
                 Some(command) if !self.is_unrestricted(call.client) => {
@@ -112,7 +112,7 @@ impl ProxyServer {
     /// Checks a request that the server gets unchanged. The server does not know the user.
     ///
     /// # Errors
-    /// The reply to a client without the rights.
+    /// The reply to a client without the permissions.
     pub(super) fn check_user_in_tunnel(
         &mut self,
         now: Now,
@@ -141,22 +141,22 @@ impl ProxyServer {
         }
     }
 
-    /// Lets clients keep the rights of their passwords under a new configuration.
-    pub(super) fn keep_rights(&mut self, old: &PoolConfig) {
+    /// Lets clients keep the permissions of their passwords under a new configuration.
+    pub(super) fn keep_permissions(&mut self, old: &PoolConfig) {
         let old = old.predixy.as_deref().and_then(|own| own.authority.as_ref());
         let new = self.config.predixy.as_deref().and_then(|own| own.authority.as_ref());
         for client in &mut self.clients {
-            let password = client.rights.and_then(|entry| Some(&old?.0.get(entry)?.password));
-            client.rights = password.and_then(|password| new?.entry(password.as_bytes()));
+            let password = client.permissions.and_then(|entry| Some(&old?.0.get(entry)?.password));
+            client.permissions = password.and_then(|password| new?.entry(password.as_bytes()));
         }
     }
 
-    /// Runs AUTH in a pool without users. After a wrong password, a client has the rights of a new one.
+    /// Runs AUTH in a pool without users. After a wrong password, a client has the permissions of a new one.
     pub(super) fn authenticate(&mut self, call: &Call<'_>) {
         let password = call.request.argument(1);
         let is_right = if let Some(authority) = self.authority() {
             let entry = authority.entry(password);
-            self.clients[call.client.0 as usize].rights = entry;
+            self.clients[call.client.0 as usize].permissions = entry;
             entry.is_some()
         } else if self.config.dialect.login == Login::Password && self.config.password.is_some() {
             let is_right = self.core.users.authenticate(DEFAULT_NAME, password).is_some();

@@ -1,7 +1,7 @@
-//! The trusted authorities, and the check of a certificate against them.
+//! The trusted CAs, and the check of a certificate against them.
 //!
 //! AWS-LC decides, with the rules of OpenSSL. webpki only names the reason of a refusal: it knows only the
-//! forms of the public web, and ignores several limits. Both see only the authorities that are valid at that
+//! forms of the public web, and ignores several limits. Both see only the CAs that are valid at that
 //! moment.
 
 use crate::certificate::{self, CertificateFacts, Purpose};
@@ -14,7 +14,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 #[derive(Debug)]
-pub(crate) struct Authority {
+pub(crate) struct CertificateAuthority {
     pub der: CertificateDer<'static>,
     facts: CertificateFacts,
     name: String,
@@ -25,11 +25,11 @@ pub(crate) struct Authority {
     purposes: Vec<Purpose>,
     is_root: bool,
     may_sign: bool,
-    /// The key is short, or the signature of another authority is weak.
+    /// The key is short, or the signature of another CA is weak.
     is_weak: bool,
 }
 
-impl Authority {
+impl CertificateAuthority {
     /// `bytes` is a certificate, perhaps followed by the trust settings of OpenSSL.
     pub fn new(file: &str, bytes: &CertificateDer<'_>) -> Option<Self> {
         let der = certificate::without_trust_settings(bytes)?;
@@ -49,8 +49,8 @@ impl Authority {
             issuer: fields.issuer().to_string(),
             anchor: store.roots.pop(),
             may_sign: !certificate::is_proxy(&der)
-                && (parsed.as_ref().map_or(fields.is_ca(), Certificate::is_authority)
-                    || certificate::is_old_authority(&fields)),
+                && (parsed.as_ref().map_or(fields.is_ca(), Certificate::is_ca)
+                    || certificate::is_old_ca(&fields)),
             parsed,
             valid_unix_s: fields.validity().not_before.timestamp()..=fields.validity().not_after.timestamp(),
             purposes,
@@ -66,15 +66,15 @@ impl Authority {
 }
 
 #[derive(Debug)]
-pub(crate) struct Authorities {
-    all: Vec<Authority>,
-    /// For each authority, the positions of the others that have signed it.
+pub(crate) struct CertificateAuthorities {
+    all: Vec<CertificateAuthority>,
+    /// For each CA, the positions of the others that have signed it.
     signers: Vec<Vec<usize>>,
     provider: Arc<CryptoProvider>,
 }
 
-impl Authorities {
-    pub fn new(all: Vec<Authority>) -> Self {
+impl CertificateAuthorities {
+    pub fn new(all: Vec<CertificateAuthority>) -> Self {
         Self {
             signers: all.iter().map(|signed| signers_of(signed, &all)).collect(),
             all,
@@ -83,7 +83,7 @@ impl Authorities {
     }
 
     pub fn facts(&self) -> impl Iterator<Item = &CertificateFacts> {
-        self.all.iter().map(|authority| &authority.facts)
+        self.all.iter().map(|ca| &ca.facts)
     }
 
     /// The names from which clients choose their certificate.
@@ -91,19 +91,19 @@ impl Authorities {
         roots(self.all.iter()).subjects()
     }
 
-    /// Names the certificates that do not act as authorities now.
+    /// Names the certificates that do not act as CAs now.
     pub fn warnings(&self, now: UnixTime) -> impl Iterator<Item = String> {
-        self.all.iter().zip(&self.signers).filter_map(move |(authority, signers)| {
-            let place = format!("{} in {}", authority.name, authority.facts.file);
-            if !authority.valid_unix_s.contains(&unix_s(now)) {
+        self.all.iter().zip(&self.signers).filter_map(move |(ca, signers)| {
+            let place = format!("{} in {}", ca.name, ca.facts.file);
+            if !ca.valid_unix_s.contains(&unix_s(now)) {
                 return Some(format!("The CA {place} has expired or is not valid yet. It is not trusted"));
             }
-            if authority.is_weak {
+            if ca.is_weak {
                 return Some(format!(
                     "The CA {place} has a short key, or a signature with MD5 or SHA-1. It is not trusted"
                 ));
             }
-            (!authority.may_sign && signers.is_empty()).then(|| {
+            (!ca.may_sign && signers.is_empty()).then(|| {
                 format!(
                     "{place} lacks CA:TRUE or keyCertSign. Other certificates that it has signed are refused"
                 )
@@ -114,11 +114,11 @@ impl Authorities {
     /// Adds the intermediate certificates that the other side may lack, as OpenSSL does.
     pub fn complete(&self, chain: &mut Vec<CertificateDer<'static>>, now: UnixTime) {
         while let Some(last) = chain.last().and_then(|last| Certificate::parse(last))
-            && let Some(signer) = self.all.iter().find(|authority| {
-                !authority.is_root
-                    && authority.valid_unix_s.contains(&unix_s(now))
-                    && !chain.contains(&authority.der)
-                    && authority.has_signed(Some(&last))
+            && let Some(signer) = self.all.iter().find(|ca| {
+                !ca.is_root
+                    && ca.valid_unix_s.contains(&unix_s(now))
+                    && !chain.contains(&ca.der)
+                    && ca.has_signed(Some(&last))
             })
         {
             chain.push(signer.der.clone());
@@ -132,14 +132,14 @@ impl Authorities {
         purpose: Purpose,
         now: UnixTime,
     ) -> Result<(), Error> {
-        // A path goes up to a topmost authority, because its constraints apply to those below it.
+        // A path goes up to a topmost CA, because its constraints apply to those below it.
         let mut topmost = Vec::new();
         let mut lower = Vec::new();
-        for (index, authority) in self.all.iter().enumerate() {
-            let is_usable = if authority.der == *own { authority.is_root } else { authority.may_sign };
+        for (index, ca) in self.all.iter().enumerate() {
+            let is_usable = if ca.der == *own { ca.is_root } else { ca.may_sign };
             if is_usable && self.is_trusted(index, purpose, now, INTERMEDIATES_MAX) {
                 let list = if self.signers[index].is_empty() { &mut topmost } else { &mut lower };
-                list.push(authority);
+                list.push(ca);
             }
         }
         if has_path(own, intermediates, &topmost, lower, purpose, now) {
@@ -164,26 +164,26 @@ impl Authorities {
         result.and(Err(CertificateError::InvalidPurpose.into()))
     }
 
-    /// An authority also loses its trust together with the configured ones above it.
+    /// A CA also loses its trust together with the configured ones above it.
     fn is_trusted(&self, index: usize, purpose: Purpose, now: UnixTime, depth: usize) -> bool {
-        let authority = &self.all[index];
+        let ca = &self.all[index];
         let signers = &self.signers[index];
-        authority.valid_unix_s.contains(&unix_s(now))
-            && !authority.is_weak
-            && authority.purposes.contains(&purpose)
+        ca.valid_unix_s.contains(&unix_s(now))
+            && !ca.is_weak
+            && ca.purposes.contains(&purpose)
             && (signers.is_empty()
                 || depth == 0
                 || signers.iter().any(|&signer| self.is_trusted(signer, purpose, now, depth - 1)))
     }
 }
 
-/// The positions of the authorities above `signed`. AWS-LC does not confirm the signature of an unfit one, so
-/// its name decides. Otherwise `signed` would become a topmost authority, and keep its trust.
-fn signers_of(signed: &Authority, all: &[Authority]) -> Vec<usize> {
+/// The positions of the CAs above `signed`. AWS-LC does not confirm the signature of an unfit one, so
+/// its name decides. Otherwise `signed` would become a topmost CA, and keep its trust.
+fn signers_of(signed: &CertificateAuthority, all: &[CertificateAuthority]) -> Vec<usize> {
     if signed.is_root {
         return Vec::new();
     }
-    let positions = |is_signer: &dyn Fn(&Authority) -> bool| -> Vec<usize> {
+    let positions = |is_signer: &dyn Fn(&CertificateAuthority) -> bool| -> Vec<usize> {
         (0..all.len()).filter(|&index| is_signer(&all[index])).collect()
     };
     let confirmed = positions(&|other| other.has_signed(signed.parsed.as_ref()));
@@ -196,8 +196,8 @@ fn signers_of(signed: &Authority, all: &[Authority]) -> Vec<usize> {
 fn has_path(
     own: &CertificateDer<'_>,
     intermediates: &[CertificateDer<'_>],
-    topmost: &[&Authority],
-    mut lower: Vec<&Authority>,
+    topmost: &[&CertificateAuthority],
+    mut lower: Vec<&CertificateAuthority>,
     purpose: Purpose,
     now: UnixTime,
 ) -> bool {
@@ -208,19 +208,18 @@ fn has_path(
     let Some(own) = parse(own) else { return false };
     let others: Vec<_> = intermediates.iter().filter_map(parse).collect();
     // Authorities can have the same name, and AWS-LC would try only one of them.
-    lower.sort_by_cached_key(|authority| !authority.has_signed(Some(&own)));
-    let lower: Vec<_> = lower.iter().filter_map(|authority| authority.parsed.as_ref()).collect();
-    topmost.iter().any(|authority| {
-        authority
-            .parsed
+    lower.sort_by_cached_key(|ca| !ca.has_signed(Some(&own)));
+    let lower: Vec<_> = lower.iter().filter_map(|ca| ca.parsed.as_ref()).collect();
+    topmost.iter().any(|ca| {
+        ca.parsed
             .as_ref()
             .and_then(|top| own.path_to(top, &lower, &others, purpose, unix_s(now)))
             .is_some_and(|path| !path.is_weak)
     })
 }
 
-fn roots<'a>(authorities: impl Iterator<Item = &'a Authority>) -> RootCertStore {
-    authorities.filter_map(|authority| authority.anchor.clone()).collect()
+fn roots<'a>(cas: impl Iterator<Item = &'a CertificateAuthority>) -> RootCertStore {
+    cas.filter_map(|ca| ca.anchor.clone()).collect()
 }
 
 fn unix_s(time: UnixTime) -> i64 {
