@@ -284,7 +284,7 @@ fn identity(node: &Node) -> Option<Finding<'_>> {
 fn other_secret<'a>(layout: &Layout, node: &'a Node) -> Option<Finding<'a>> {
     let machine =
         node.facts().filter(|facts| !facts.reported_suspects().is_empty())?.secret_mismatch.as_deref()?;
-    let is_of_member = layout.nodes.iter().any(|other| other.place.machine == machine);
+    let is_of_member = layout.nodes.iter().any(|other| other.location.machine == machine);
     is_of_member.then(|| Problem::OtherSecret(node, machine).at(Level::Critical))
 }
 
@@ -445,8 +445,8 @@ fn bus_links(layout: &Layout) -> Vec<Finding<'_>> {
     for node in layout.nodes.iter().filter(works) {
         let suspects = node.facts().into_iter().flat_map(Facts::reported_suspects);
         for other in suspects.filter_map(|id| layout.node(id)).filter(works) {
-            let own = &node.place.machine;
-            let its = &other.place.machine;
+            let own = &node.location.machine;
+            let its = &other.location.machine;
             if named.insert((own.min(its), own.max(its))) {
                 found.push(Problem::NoBusLink(node, other).at(Level::Warning));
             }

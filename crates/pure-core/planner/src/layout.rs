@@ -22,7 +22,7 @@ pub struct Node {
     pub id: String,
     /// The name in messages, as `host:port`.
     pub address: String,
-    pub place: Location,
+    pub location: Location,
     pub observed: Observation,
     pub role: Role,
     /// The own slots in ascending order, as ranges from the first slot to the last.
@@ -167,7 +167,7 @@ impl Node {
     /// Creates a primary without slots. Its place follows from its address and its facts.
     pub fn observe(id: &str, address: &str, observed: Observation) -> Self {
         let mut node = Self { id: id.to_owned(), address: address.to_owned(), observed, ..Self::default() };
-        node.place = Location::new(node.facts().map_or("", |facts| &facts.zone), host_of(address));
+        node.location = Location::new(node.facts().map_or("", |facts| &facts.zone), host_of(address));
         let is_lost = match node.observed.standing {
             Standing::Trusted => node.is_unreachable(),
             // In a cluster, one node's suspicion of a node that answers is a cut link.

@@ -15,8 +15,8 @@ pub fn crowding<'a>(nodes: impl Iterator<Item = &'a Node> + Clone) -> u64 {
 /// The amount by which `node` would raise the [`crowding`] of `others`.
 pub fn closeness<'a>(node: &Node, others: impl Iterator<Item = &'a Node>) -> u64 {
     let weight = |other: &Node| {
-        let in_zone = u64::from(domain(&node.place) == domain(&other.place));
-        in_zone * ZONE_WEIGHT + u64::from(node.place.machine == other.place.machine)
+        let in_zone = u64::from(domain(&node.location) == domain(&other.location));
+        in_zone * ZONE_WEIGHT + u64::from(node.location.machine == other.location.machine)
     };
     others.map(weight).sum()
 }
@@ -36,7 +36,7 @@ pub(crate) fn next_promotion_among(layout: &Layout, may_lead: impl Fn(&Node) -> 
         .filter_map(|replica| Some(Failover { primary: owners.get(replica.primary()?)?, replica }))
         .collect();
     let in_zone =
-        |failover: &Failover<'_>| domain(&failover.primary.place) == domain(&failover.replica.place);
+        |failover: &Failover<'_>| domain(&failover.primary.location) == domain(&failover.replica.location);
     let within_zones: Vec<Failover<'_>> = failovers.iter().copied().filter(in_zone).collect();
     let primaries: Vec<&Node> = owners.into_values().collect();
     replace_unfit_primary(&primaries, &failovers, domain)
@@ -50,12 +50,12 @@ struct Failover<'a> {
 }
 
 /// The largest part of the world that fails together with a node.
-fn domain(place: &Location) -> &str {
-    if place.zone.is_empty() { &place.machine } else { &place.zone }
+fn domain(location: &Location) -> &str {
+    if location.zone.is_empty() { &location.machine } else { &location.zone }
 }
 
-fn machine(place: &Location) -> &str {
-    &place.machine
+fn machine(location: &Location) -> &str {
+    &location.machine
 }
 
 /// Searches the shortest chain of failovers from a group to one with at least two primaries less.
@@ -67,11 +67,11 @@ fn replace_unfit_primary<'a>(
 ) -> Option<&'a Node> {
     let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
     for primary in primaries {
-        *counts.entry(group_of(&primary.place)).or_default() += 1;
+        *counts.entry(group_of(&primary.location)).or_default() += 1;
     }
     let mut exits: BTreeMap<&str, Vec<&Node>> = BTreeMap::new();
     for failover in failovers {
-        exits.entry(group_of(&failover.primary.place)).or_default().push(failover.replica);
+        exits.entry(group_of(&failover.primary.location)).or_default().push(failover.replica);
     }
     let levels: BTreeSet<usize> = counts.values().copied().collect();
     levels.into_iter().rev().find_map(|level| {
@@ -80,7 +80,7 @@ fn replace_unfit_primary<'a>(
         let mut seen: BTreeSet<&str> = waiting.iter().copied().collect();
         while let Some(group) = waiting.pop_front() {
             for &replica in exits.get(group).into_iter().flatten() {
-                let next = group_of(&replica.place);
+                let next = group_of(&replica.location);
                 if counts.get(next).copied().unwrap_or(0) + 2 <= level {
                     return Some(replica);
                 }

@@ -261,7 +261,7 @@ fn replaced_partner<'a>(shards: &Shards<'_, 'a>) -> Option<&'a Node> {
         shard.primary.progress.lacks_partner && shard.is_at_rest() && shard.running().count() > 1
     };
     let mut replicas = shards.all().filter(has_successor).flat_map(|shard| &shard.replicas).copied();
-    replicas.find(|node| !shards.has_place(node))
+    replicas.find(|node| !shards.holds_membership(node))
 }
 
 /// Returns the promotion that spreads the primaries among the nodes that `may_lead` accepts, or the wait for
@@ -313,6 +313,6 @@ fn lack<'a>(shards: &Shards<'_, 'a>) -> Option<Obstacle<'a>> {
         leaving => Obstacle::TooFewStay { leaving, staying, wanted: goal.nodes() },
     };
     let mut members = wanted.iter().flat_map(|shard| &shard.replicas).copied();
-    let lost = members.find(|node| node.is_lost() && shards.has_place(node)).map(Obstacle::Lost);
+    let lost = members.find(|node| node.is_lost() && shards.holds_membership(node)).map(Obstacle::Lost);
     lost.or(shards.strays.first().copied().map(Obstacle::HasKeys)).or(Some(too_few))
 }

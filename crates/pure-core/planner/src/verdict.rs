@@ -61,7 +61,7 @@ pub enum Topic {
     /// The cluster has not reached its goal.
     Goal,
     /// Nothing has failed, but the cluster could not lose a machine or zone.
-    Places,
+    Domains,
     /// Nothing has failed, but `shoal copy` has closed the nodes for writes.
     Closed,
     /// A loss of data is unresolved. It needs a person, but no program must wait for its end.
@@ -98,8 +98,8 @@ impl Verdict {
 
     /// Adds a remark behind those that are at least as bad.
     pub fn add(&mut self, remark: Remark) {
-        let place = self.remarks.partition_point(|other| other.level >= remark.level);
-        self.remarks.insert(place, remark);
+        let position = self.remarks.partition_point(|other| other.level >= remark.level);
+        self.remarks.insert(position, remark);
     }
 
     /// The state of the whole. Notes do not count.
@@ -110,7 +110,7 @@ impl Verdict {
 
     /// The worst remark about a fault of the nodes. A start waits until there is none.
     pub fn fault(&self) -> Option<&Remark> {
-        let is_of_nodes = |remark: &Remark| !matches!(remark.topic, Topic::Places | Topic::Loss);
+        let is_of_nodes = |remark: &Remark| !matches!(remark.topic, Topic::Domains | Topic::Loss);
         self.remarks.iter().find(|remark| remark.level > Level::Note && is_of_nodes(remark))
     }
 
@@ -136,7 +136,7 @@ impl Verdict {
             "All nodes work, but a loss of data is unresolved."
         } else if has(Topic::Goal) {
             "All nodes work, but the cluster has not reached its desired size."
-        } else if has(Topic::Places) {
+        } else if has(Topic::Domains) {
             "All nodes work, but they are not spread well."
         } else if self.is_all_well() {
             "All is well."
@@ -171,7 +171,7 @@ impl Remark {
     pub fn of(layout: &Layout, finding: &Finding<'_>) -> Option<Self> {
         let (text, advice) = words::of_problem(layout, &finding.problem)?;
         let topic = match finding.problem {
-            Problem::WeakDomain(..) => Topic::Places,
+            Problem::WeakDomain(..) => Topic::Domains,
             Problem::GoalAhead(_) => Topic::Goal,
             Problem::Closed(_) => Topic::Closed,
             _ => Topic::Nodes,

@@ -54,7 +54,7 @@ impl FailureReports {
         self.drop_old(now, validity_ms);
         let reports =
             self.0.get_or_insert_with(|| Box::new(Reports { blocks: Vec::new(), newest_since: now }));
-        let (number, bit) = place(reporter);
+        let (number, bit) = position(reporter);
         let index = match reports.blocks.binary_search_by_key(&number, |block| block.number) {
             Ok(index) => index,
             Err(index) => {
@@ -74,7 +74,7 @@ impl FailureReports {
 
     pub fn remove(&mut self, reporter: NodeKey) -> bool {
         let Some(reports) = &mut self.0 else { return false };
-        let (number, bit) = place(reporter);
+        let (number, bit) = position(reporter);
         let Ok(index) = reports.blocks.binary_search_by_key(&number, |block| block.number) else {
             return false;
         };
@@ -113,7 +113,7 @@ impl FailureReports {
 }
 
 /// The number of the block of a reporter, and its bit there.
-const fn place(reporter: NodeKey) -> (u32, u64) {
+const fn position(reporter: NodeKey) -> (u32, u64) {
     (reporter.0 / u64::BITS, 1 << (reporter.0 % u64::BITS))
 }
 

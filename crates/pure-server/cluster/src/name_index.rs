@@ -32,15 +32,15 @@ impl NameIndex {
     pub(crate) fn insert(&mut self, name: &NodeId, key: NodeKey, is_named: impl Fn(NodeKey) -> bool) {
         let hash = self.hash(name);
         match self.keys.find_mut(hash, |&(other, key)| other == hash && is_named(key)) {
-            Some(place) => place.1 = key,
+            Some(entry) => entry.1 = key,
             None => drop(self.keys.insert_unique(hash, (hash, key), |&(hash, _)| hash)),
         }
     }
 
     pub(crate) fn remove(&mut self, name: &NodeId, is_named: impl Fn(NodeKey) -> bool) {
         let hash = self.hash(name);
-        if let Ok(place) = self.keys.find_entry(hash, |&(other, key)| other == hash && is_named(key)) {
-            place.remove();
+        if let Ok(entry) = self.keys.find_entry(hash, |&(other, key)| other == hash && is_named(key)) {
+            entry.remove();
         }
     }
 

@@ -351,8 +351,8 @@ impl<'a> GroupCheck<'a> {
 }
 
 fn connect(address: &Address) -> Result<Client, String> {
-    let place = shoal_client::Address::Tcp { host: address.host.clone(), port: address.port.into() };
-    Client::connect(&place, Timeouts::all(TIMEOUT)).map_err(|error| shoal_client::io_error_text(&error))
+    let server = shoal_client::Address::Tcp { host: address.host.clone(), port: address.port.into() };
+    Client::connect(&server, Timeouts::all(TIMEOUT)).map_err(|error| shoal_client::io_error_text(&error))
 }
 
 /// Sends the password. A server without password refuses it, which does not matter.

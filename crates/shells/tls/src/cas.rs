@@ -94,18 +94,18 @@ impl CertificateAuthorities {
     /// Names the certificates that do not act as CAs now.
     pub fn warnings(&self, now: UnixTime) -> impl Iterator<Item = String> {
         self.all.iter().zip(&self.signers).filter_map(move |(ca, signers)| {
-            let place = format!("{} in {}", ca.name, ca.facts.file);
+            let origin = format!("{} in {}", ca.name, ca.facts.file);
             if !ca.valid_unix_s.contains(&unix_s(now)) {
-                return Some(format!("The CA {place} has expired or is not valid yet. It is not trusted"));
+                return Some(format!("The CA {origin} has expired or is not valid yet. It is not trusted"));
             }
             if ca.is_weak {
                 return Some(format!(
-                    "The CA {place} has a short key, or a signature with MD5 or SHA-1. It is not trusted"
+                    "The CA {origin} has a short key, or a signature with MD5 or SHA-1. It is not trusted"
                 ));
             }
             (!ca.may_sign && signers.is_empty()).then(|| {
                 format!(
-                    "{place} lacks CA:TRUE or keyCertSign. Other certificates that it has signed are refused"
+                    "{origin} lacks CA:TRUE or keyCertSign. Other certificates that it has signed are refused"
                 )
             })
         })

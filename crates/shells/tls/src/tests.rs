@@ -201,8 +201,8 @@ fn a_missing_file_with_a_relative_path_names_the_directory() {
         let trust = Trust::Files { file: file.to_owned(), directory: directory.to_owned() };
         Tls::load(&Settings { trust, ..Settings::default() }).unwrap_err()
     };
-    let place = std::env::current_dir().unwrap();
-    let expected = format!("No such file or directory (the path is relative to {})", place.display());
+    let origin = std::env::current_dir().unwrap();
+    let expected = format!("No such file or directory (the path is relative to {})", origin.display());
     for error in [error("ca.crt", ""), error("", "authorities")] {
         assert!(error.ends_with(&expected), "{error}");
     }

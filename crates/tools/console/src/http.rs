@@ -68,8 +68,8 @@ pub(crate) fn start(listener: std::net::TcpListener, guard: Guard, api: Api) -> 
 }
 
 async fn accept(listener: TcpListener, site: Arc<Site>) {
-    let places = Arc::new(Semaphore::new(CONNECTIONS_MAX));
-    while let Ok(place) = Arc::clone(&places).acquire_owned().await {
+    let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+    while let Ok(permit) = Arc::clone(&permits).acquire_owned().await {
         let Ok((stream, _)) = listener.accept().await else {
             tokio::time::sleep(ACCEPT_PAUSE).await;
             continue;
@@ -84,7 +84,7 @@ async fn accept(listener: TcpListener, site: Arc<Site>) {
         tokio::spawn(async move {
             // A failed connection concerns only its client.
             let _ = connection.await;
-            drop(place);
+            drop(permit);
         });
     }
 }
@@ -128,9 +128,9 @@ async fn route(site: Arc<Site>, request: Request<Incoming>) -> Result<Response, 
         return Ok(with_json(&outcome?));
     }
     let busy = || Refusal::new(StatusCode::SERVICE_UNAVAILABLE, "The console is busy. Try again.");
-    let place = Arc::clone(&site.workers).try_acquire_owned().map_err(|_| busy())?;
+    let permit = Arc::clone(&site.workers).try_acquire_owned().map_err(|_| busy())?;
     let work = tokio::task::spawn_blocking(move || {
-        let _place = place;
+        let _permit = permit;
         site.api.ask_nodes(&name, &parameters).map(|result| with_json(&result))
     });
     work.await.map_err(|_| Refusal::new(StatusCode::INTERNAL_SERVER_ERROR, "The console has failed."))?

@@ -121,7 +121,7 @@ fn add_machines(reports: &[NodeReport], nodes: &mut [Node]) {
     // The own nodes share this machine, whichever addresses they announce.
     if let Some(myself) = first.myself().filter(|own| report.added_host.is_none() && !own.host.is_empty()) {
         for (node, _) in nodes.iter_mut().zip(reports).filter(|(_, report)| report.added_host.is_none()) {
-            node.place = Location::new(&node.place.zone, &myself.host);
+            node.location = Location::new(&node.location.zone, &myself.host);
         }
     }
 }

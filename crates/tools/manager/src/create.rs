@@ -138,11 +138,11 @@ pub(crate) fn planned(command: &Create, context: &Context) -> Outcome<Vec<Planne
 /// Assigns slots to primaries and replicas to primaries. Existing assignments stay.
 fn plan(members: &mut [LinkedNode], standing: Standing, replicas: usize) -> Outcome<CreatePlan> {
     // The announced hosts change when the nodes meet, but a second run must make the same plan.
-    let place =
-        |member: &mut LinkedNode| Location::new(&layout::observe(member).place.zone, &member.node.host);
-    let places: Vec<Location> = members.iter_mut().map(place).collect();
-    let mut plan = plan_create(&places, replicas, &mut fastrand::Rng::new())
-        .or_else(|needed| abort!("{}", too_few_nodes(places.len(), replicas, needed)))?;
+    let location =
+        |member: &mut LinkedNode| Location::new(&layout::observe(member).location.zone, &member.node.host);
+    let locations: Vec<Location> = members.iter_mut().map(location).collect();
+    let mut plan = plan_create(&locations, replicas, &mut fastrand::Rng::new())
+        .or_else(|needed| abort!("{}", too_few_nodes(locations.len(), replicas, needed)))?;
     let nodes: Vec<&Node> = members.iter().map(|member| &member.node).collect();
     match standing {
         Standing::Fresh => {}

@@ -69,8 +69,8 @@ pub fn title_of(name: &Name) -> Title {
 /// Such as `index books of database 1`.
 pub fn describe(database: u64, title: &Title) -> String {
     let (kind, name) = title;
-    let place = if database == 0 { String::new() } else { format!(" of database {database}") };
-    format!("{} {}{place}", noun(*kind), name.escape_ascii())
+    let of_database = if database == 0 { String::new() } else { format!(" of database {database}") };
+    format!("{} {}{of_database}", noun(*kind), name.escape_ascii())
 }
 
 /// The warning for a definition that a destination has not got.

@@ -259,7 +259,7 @@ impl<'a> Health<'a> {
             _ => None,
         };
         let mut warnings: Vec<(u16, String)> = findings.into_iter().filter_map(warning).collect();
-        warnings.sort_by_key(|(place, _)| *place);
+        warnings.sort_by_key(|(position, _)| *position);
         warnings.into_iter().map(|(_, text)| text).collect()
     }
 

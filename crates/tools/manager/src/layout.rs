@@ -17,7 +17,7 @@ use std::io::ErrorKind;
 pub fn listed(line: &Node, zones: &BTreeMap<String, String>) -> shoal_planner::Node {
     let mut node = shoal_planner::Node::of_line(line, None);
     node.progress.stays_replica = line.has_flag("nofailover");
-    node.place.zone = zones.get(&line.id).cloned().unwrap_or_default();
+    node.location.zone = zones.get(&line.id).cloned().unwrap_or_default();
     node
 }
 
@@ -26,7 +26,7 @@ pub fn answered(node: shoal_planner::Node, answer: Option<Result<Facts, Silence>
     let observed = Observation { answer: answer.map(|answer| answer.map(Box::new)), ..node.observed };
     let mut asked = shoal_planner::Node::observe(&node.id, &node.address, observed);
     if asked.facts().is_none() {
-        asked.place.zone = node.place.zone;
+        asked.location.zone = node.location.zone;
     }
     shoal_planner::Node { role: node.role, slots: node.slots, progress: node.progress, ..asked }
 }
@@ -122,7 +122,7 @@ pub(crate) fn complete(cluster: &mut Cluster, layout: &mut Layout) {
 /// Asks all members. They come first in the layout, with their indexes.
 pub(crate) fn collect(cluster: &mut Cluster) -> Layout {
     let mut nodes: Vec<_> = cluster.members.iter_mut().map(observe).collect();
-    let has_zones = nodes.iter().any(|node| !node.place.zone.is_empty());
+    let has_zones = nodes.iter().any(|node| !node.location.zone.is_empty());
     let zones = if has_zones && !cluster.unreachable.is_empty() { zones(cluster) } else { BTreeMap::new() };
     for absent in cluster.unreachable.iter().filter(|node| !node.has_flag("handshake")) {
         let known = cluster.silences.get(&absent.id).cloned();
@@ -138,7 +138,7 @@ pub(crate) fn observe(member: &mut LinkedNode) -> shoal_planner::Node {
     let mut node = convert(listed(&member.node, &BTreeMap::new()), answer);
     // The user may know this machine by another name than the other nodes do.
     if !member.announced_host.is_empty() {
-        node.place = Location::new(&node.place.zone, &member.announced_host);
+        node.location = Location::new(&node.location.zone, &member.announced_host);
     }
     node
 }

@@ -36,7 +36,7 @@ impl TlsOptions {
             b"--tls" => self.is_on = true,
             b"--insecure" => self.trusts_anyone = true,
             _ => {
-                let place = match name {
+                let setting = match name {
                     b"--sni" => self.name.get_or_insert_default(),
                     b"--cacert" => &mut self.ca_file,
                     b"--cacertdir" => &mut self.ca_directory,
@@ -48,7 +48,7 @@ impl TlsOptions {
                 };
                 let value = words.get(1)?;
                 given.replace(name, value);
-                *place = String::from_utf8_lossy(value).into_owned();
+                *setting = String::from_utf8_lossy(value).into_owned();
                 return Some(2);
             }
         }

@@ -41,7 +41,7 @@ pub(super) fn clocks<'a>(layout: &'a Layout) -> Vec<Finding<'a>> {
     let finding = |((min, max), node): ((i64, i64), &'a Node)| {
         // A slow reply widens the bounds, so it cannot look like a wrong clock.
         let lead_ms = min.saturating_sub(usual_max).max(0) + max.saturating_sub(usual_min).min(0);
-        (lead_ms.saturating_abs() > CLOCK_GAP_MAX_MS && named.insert(&node.place.machine))
+        (lead_ms.saturating_abs() > CLOCK_GAP_MAX_MS && named.insert(&node.location.machine))
             .then(|| Problem::OtherClock { node, usual, lead_ms }.at(Level::Warning))
     };
     leads.into_iter().filter_map(finding).collect()

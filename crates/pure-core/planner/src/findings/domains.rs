@@ -52,8 +52,8 @@ impl Kind {
 
     fn name_of(self, node: &Node) -> &str {
         match self {
-            Self::Zone => &node.place.zone,
-            Self::Machine => &node.place.machine,
+            Self::Zone => &node.location.zone,
+            Self::Machine => &node.location.machine,
         }
     }
 }

@@ -45,8 +45,8 @@ pub(crate) fn facts_of(node: &mut Node) -> &mut Facts {
 /// Puts each machine into the zone that follows it in `pairs`.
 fn with_zones(mut layout: Layout, pairs: &str) -> Layout {
     for node in &mut layout.nodes {
-        let zone = pairs.split(' ').find_map(|pair| pair.strip_prefix(&node.place.machine));
-        node.place.zone = zone.unwrap().to_owned();
+        let zone = pairs.split(' ').find_map(|pair| pair.strip_prefix(&node.location.machine));
+        node.location.zone = zone.unwrap().to_owned();
     }
     layout
 }
@@ -172,7 +172,7 @@ fn empty_primaries_are_spares_of_a_goal() {
 fn an_orderly_stop_does_harm_only_without_enough_other_members() {
     let harm = |text, info| {
         let layout = layout(text, info);
-        domains::harm_of_stop(&layout, &|node| node.place.machine == "a").map(|harm| harm.to_string())
+        domains::harm_of_stop(&layout, &|node| node.location.machine == "a").map(|harm| harm.to_string())
     };
     for (text, info) in [("abc bca cab", DURABLE), ("ab ac bc", ""), ("-a -b", "")] {
         assert_eq!(harm(text, info), None, "{text}");

@@ -49,12 +49,12 @@ pub fn balance_costs(shares: &[CostShare], threshold: f64) -> Vec<Transfer> {
         // Take the most expensive slot that leaves no deficit at the source and no surplus at the target.
         // Otherwise take the cheapest slot if it still brings both nodes closer to their shares.
         let fits = left[rich].partition_point(|(cost, _)| *cost as f64 <= most);
-        let place = match fits.checked_sub(1) {
-            Some(place) => place,
+        let position = match fits.checked_sub(1) {
+            Some(position) => position,
             None if left[rich].first().is_some_and(|(cost, _)| (*cost as f64) < 2.0 * most) => 0,
             None => break,
         };
-        let (cost, slot) = left[rich].remove(place);
+        let (cost, slot) = left[rich].remove(position);
         held[rich] -= cost as f64;
         held[poor] += cost as f64;
         moves.push((shares[rich].node, shares[poor].node, slot));

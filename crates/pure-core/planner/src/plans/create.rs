@@ -57,15 +57,15 @@ pub struct CreatePlan {
 /// # Errors
 /// There are too few nodes. The error is the required number.
 pub fn plan_create(
-    places: &[Location],
+    locations: &[Location],
     replicas: usize,
     random: &mut fastrand::Rng,
 ) -> Result<CreatePlan, usize> {
-    let primary_count = places.len() / (replicas + 1);
+    let primary_count = locations.len() / (replicas + 1);
     if primary_count < PRIMARIES_MIN {
         return Err(PRIMARIES_MIN * (replicas + 1));
     }
-    let order = interleave(places);
+    let order = interleave(locations);
     let (primary_nodes, rest) = order.split_at(primary_count);
     let primaries = allocate_slots(primary_nodes);
     let mut free: Vec<_> = rest.iter().map(|node| Some(*node)).collect();
@@ -76,16 +76,16 @@ pub fn plan_create(
     let mut assigned = Vec::new();
     for &primary in primary_nodes {
         for _ in 0..replicas {
-            assigned.extend(take_replica(places, primary, &mut free).map(|replica| (replica, primary)));
+            assigned.extend(take_replica(locations, primary, &mut free).map(|replica| (replica, primary)));
         }
     }
     let regular_count = assigned.len();
     for &primary in primary_nodes {
-        assigned.extend(take_replica(places, primary, &mut free).map(|replica| (replica, primary)));
+        assigned.extend(take_replica(locations, primary, &mut free).map(|replica| (replica, primary)));
     }
-    let mut primary_of = vec![None; places.len()];
+    let mut primary_of = vec![None; locations.len()];
     assigned.iter().for_each(|(replica, primary)| primary_of[*replica] = Some(*primary));
-    let affinity = spread(places, &mut primary_of, random);
+    let affinity = spread(locations, &mut primary_of, random);
     Ok(CreatePlan { primaries, assigned, regular_count, primary_of, affinity }.asserted())
 }
 
@@ -123,9 +123,9 @@ impl CreatePlan {
 }
 
 /// Sorts the nodes so that the zones alternate, and in each zone the hosts.
-fn interleave(places: &[Location]) -> Vec<usize> {
-    let by_host = alternate(0..places.len(), |node| &places[node].machine);
-    alternate(by_host, |node| &places[node].zone)
+fn interleave(locations: &[Location]) -> Vec<usize> {
+    let by_host = alternate(0..locations.len(), |node| &locations[node].machine);
+    alternate(by_host, |node| &locations[node].zone)
 }
 
 /// Takes one node of each group in turn. The groups have the order in which they first occur.
@@ -164,36 +164,36 @@ fn allocate_slots(nodes: &[usize]) -> Vec<PlannedPrimary> {
 }
 
 /// Takes the first of the free nodes that are farthest from `primary`.
-fn take_replica(places: &[Location], primary: usize, free: &mut [Option<usize>]) -> Option<usize> {
-    let own = &places[primary];
-    let closeness = |node: usize| (places[node].machine == own.machine, places[node].zone == own.zone);
+fn take_replica(locations: &[Location], primary: usize, free: &mut [Option<usize>]) -> Option<usize> {
+    let own = &locations[primary];
+    let closeness = |node: usize| (locations[node].machine == own.machine, locations[node].zone == own.zone);
     free.iter_mut().filter(|node| node.is_some()).min_by_key(|node| node.map(closeness))?.take()
 }
 
 /// Swaps the primaries of badly placed replicas at random as long as it does no harm.
-fn spread(places: &[Location], primary_of: &mut [Option<usize>], random: &mut fastrand::Rng) -> Affinity {
-    if rate(places, primary_of).0 == Score::PERFECT {
+fn spread(locations: &[Location], primary_of: &mut [Option<usize>], random: &mut fastrand::Rng) -> Affinity {
+    if rate(locations, primary_of).0 == Score::PERFECT {
         return Affinity::Unchanged;
     }
-    for _ in 0..SWAPS_PER_NODE * places.len() {
-        let (score, offenders) = rate(places, primary_of);
+    for _ in 0..SWAPS_PER_NODE * locations.len() {
+        let (score, offenders) = rate(locations, primary_of);
         if score == Score::PERFECT || offenders.is_empty() {
             break;
         }
         let first = offenders[random.usize(..offenders.len())];
         let others: Vec<_> =
-            (0..places.len()).filter(|node| *node != first && primary_of[*node].is_some()).collect();
+            (0..locations.len()).filter(|node| *node != first && primary_of[*node].is_some()).collect();
         if others.is_empty() {
             break;
         }
         let second = others[random.usize(..others.len())];
         primary_of.swap(first, second);
         // Keep a swap that does not change the score, because it may allow a better one later.
-        if rate(places, primary_of).0 > score {
+        if rate(locations, primary_of).0 > score {
             primary_of.swap(first, second);
         }
     }
-    match rate(places, primary_of).0 {
+    match rate(locations, primary_of).0 {
         Score::PERFECT => Affinity::Perfect,
         Score { hosts: 0, .. } => Affinity::InOneZone,
         Score { hosts, .. } if hosts >= SAME_HOST_AS_PRIMARY_SCORE => Affinity::WithPrimary,
@@ -214,15 +214,15 @@ impl Score {
 }
 
 /// Rates the placement of replicas. Also returns badly placed replicas.
-fn rate(places: &[Location], primary_of: &[Option<usize>]) -> (Score, Vec<usize>) {
+fn rate(locations: &[Location], primary_of: &[Option<usize>]) -> (Score, Vec<usize>) {
     let mut score = Score::PERFECT;
     let mut offenders = Vec::new();
-    for (has_primary, replicas) in crowds(places.iter().map(|place| &*place.machine), primary_of) {
+    for (has_primary, replicas) in crowds(locations.iter().map(|location| &*location.machine), primary_of) {
         score.hosts += if has_primary { SAME_HOST_AS_PRIMARY_SCORE * replicas.len() } else { replicas.len() };
         offenders.extend(replicas.first());
     }
-    if places.iter().any(|place| place.zone != places[0].zone) {
-        for (has_primary, replicas) in crowds(places.iter().map(|place| &*place.zone), primary_of) {
+    if locations.iter().any(|location| location.zone != locations[0].zone) {
+        for (has_primary, replicas) in crowds(locations.iter().map(|location| &*location.zone), primary_of) {
             let members = replicas.len() + usize::from(has_primary);
             score.zones += members * (members - 1) / 2;
             offenders.extend(replicas);
@@ -253,7 +253,7 @@ mod tests {
     use super::*;
 
     /// A name is a host. The part before a dot is its zone.
-    fn places(hosts: &[&str]) -> Vec<Location> {
+    fn locations(hosts: &[&str]) -> Vec<Location> {
         hosts
             .iter()
             .map(|host| Location::new(host.split_once('.').map_or("", |(zone, _)| zone), host))
@@ -261,7 +261,7 @@ mod tests {
     }
 
     fn plan(hosts: &[&str], replicas: usize) -> CreatePlan {
-        plan_create(&places(hosts), replicas, &mut fastrand::Rng::with_seed(1)).unwrap()
+        plan_create(&locations(hosts), replicas, &mut fastrand::Rng::with_seed(1)).unwrap()
     }
 
     #[test]
@@ -305,16 +305,16 @@ mod tests {
         let hosts = ["a", "b", "c", "a", "b", "c", "a", "b", "c"];
         let mut primary_of: Vec<Option<usize>> =
             [None, None, None, Some(0), Some(1), Some(2), Some(0), Some(1), Some(2)].into();
-        let affinity = spread(&places(&hosts), &mut primary_of, &mut fastrand::Rng::with_seed(7));
+        let affinity = spread(&locations(&hosts), &mut primary_of, &mut fastrand::Rng::with_seed(7));
         assert_eq!(affinity, Affinity::Perfect);
-        assert_eq!(rate(&places(&hosts), &primary_of).0, Score::PERFECT);
+        assert_eq!(rate(&locations(&hosts), &primary_of).0, Score::PERFECT);
     }
 
     #[test]
     fn primaries_and_members_are_spread_over_zones() {
         let hosts = ["x.a", "x.b", "x.c", "y.a", "y.b", "y.c", "z.a", "z.b", "z.c"];
         for seed in 0..50 {
-            let plan = plan_create(&places(&hosts), 2, &mut fastrand::Rng::with_seed(seed)).unwrap();
+            let plan = plan_create(&locations(&hosts), 2, &mut fastrand::Rng::with_seed(seed)).unwrap();
             assert_eq!(plan.primaries.iter().map(|primary| primary.node).collect::<Vec<_>>(), [0, 3, 6]);
             let zone_and_shard = |node: usize| (node / 3, plan.primary_of[node].unwrap_or(node));
             assert_eq!(std::collections::BTreeSet::from_iter((0..9).map(zone_and_shard)).len(), 9, "{seed}");
@@ -340,8 +340,8 @@ mod tests {
 
     #[test]
     fn too_few_nodes_are_refused() {
-        assert_eq!(plan_create(&places(&["a"; 5]), 1, &mut fastrand::Rng::with_seed(1)), Err(6));
-        assert_eq!(plan_create(&places(&["a"; 2]), 0, &mut fastrand::Rng::with_seed(1)), Err(3));
+        assert_eq!(plan_create(&locations(&["a"; 5]), 1, &mut fastrand::Rng::with_seed(1)), Err(6));
+        assert_eq!(plan_create(&locations(&["a"; 2]), 0, &mut fastrand::Rng::with_seed(1)), Err(3));
     }
 
     #[test]

@@ -14,7 +14,8 @@ const REPLICAS_FOR_EXCHANGE: usize = 2;
 pub(super) fn repair<'a>(shards: &Shards<'_, 'a>) -> Option<Next<'a>> {
     // A shard that ends needs no successors for its leaving members.
     let count = |shard: &Shard<'_>, is_wanted: bool| {
-        let placed = shard.nodes().filter(|node| shards.has_place(node) && !shard.has_written_off(node));
+        let placed =
+            shard.nodes().filter(|node| shards.holds_membership(node) && !shard.has_written_off(node));
         placed.filter(|node| !is_wanted || shards.stays(node)).count()
     };
     let wanted = shards.wanted.iter().map(|shard| (shard, count(shard, true)));
@@ -143,7 +144,7 @@ pub(super) fn spread<'a>(shards: &Shards<'_, 'a>) -> Option<Next<'a>> {
         members().find_map(|(shard, old)| {
             let mut lenders = whole().filter(may_lend).filter(|other| other.primary.id != shard.primary.id);
             let is_better = |other: &Shard<'_>, new: &Node| {
-                new.place != old.place
+                new.location != old.location
                     && gain(shard, old, new) + gain(other, new, old) > 0
                     && suits(shard, new)
                     && suits(other, old)

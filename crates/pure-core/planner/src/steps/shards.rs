@@ -106,7 +106,7 @@ impl<'goal, 'a> Shards<'goal, 'a> {
     }
 
     /// Whether a node runs, or is lost for so short a time that no other node replaces it.
-    pub fn has_place(&self, node: &Node) -> bool {
+    pub fn holds_membership(&self, node: &Node) -> bool {
         node.lost_for_ms.is_none_or(|lost_ms| lost_ms < self.goal.replace_after_ms)
     }
 
@@ -169,7 +169,7 @@ impl<'goal, 'a> Shards<'goal, 'a> {
     fn choose_wanted(&mut self) {
         let mut wanted = std::mem::take(&mut self.wanted);
         wanted.sort_by_cached_key(|shard| {
-            let kept = shard.nodes().filter(|node| self.has_place(node) && self.stays(node)).count();
+            let kept = shard.nodes().filter(|node| self.holds_membership(node) && self.stays(node)).count();
             let slots = shard.primary.slot_count();
             let members = if slots == 0 { shard.running().count() } else { 0 };
             (slots == 0, self.goal.members().saturating_sub(kept), Reverse(slots), Reverse(members))

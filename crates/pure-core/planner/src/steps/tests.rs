@@ -21,8 +21,8 @@ fn start(layout: &mut Layout, machines: &str) {
     for machine in machines.chars() {
         let number = (0..).find(|number| layout.node(&format!("{machine}{number}")).is_none()).unwrap();
         let id = format!("{machine}{number}");
-        let place = Location { zone: String::new(), machine: machine.to_string() };
-        layout.nodes.push(Node { address: id.clone(), id, place, ..Node::default() });
+        let location = Location { zone: String::new(), machine: machine.to_string() };
+        layout.nodes.push(Node { address: id.clone(), id, location, ..Node::default() });
     }
 }
 
@@ -50,7 +50,7 @@ fn promote(layout: &mut Layout, id: &str) {
 
 /// Ends a machine. A replica takes over from each of its primaries.
 fn lose(layout: &mut Layout, machine: &str, for_ms: u64) {
-    for node in layout.nodes.iter_mut().filter(|node| node.place.machine == machine) {
+    for node in layout.nodes.iter_mut().filter(|node| node.location.machine == machine) {
         node.lost_for_ms = Some(for_ms);
     }
     let lost = layout.owners().filter(|owner| owner.is_lost());
@@ -157,7 +157,7 @@ fn zones_count_before_machines() {
     let mut layout = Layout::default();
     start(&mut layout, "abcdef");
     for (node, zone) in layout.nodes.iter_mut().zip("xxyyzz".chars()) {
-        node.place.zone = zone.to_string();
+        node.location.zone = zone.to_string();
     }
     walk(&goal(3, 1), &mut layout);
     assert_spread(&layout);
@@ -254,7 +254,7 @@ fn members_on_one_machine_are_exchanged_without_a_spare() {
     let owners: Vec<String> = layout.owners().map(|owner| owner.id.clone()).collect();
     for node in &mut layout.nodes {
         let shard = owners.iter().position(|id| id == node.primary().unwrap_or(&node.id)).unwrap();
-        node.place.machine = shard.to_string();
+        node.location.machine = shard.to_string();
     }
     walk(&goal, &mut layout);
     assert_reached(&goal, &layout);
@@ -335,7 +335,7 @@ fn returned(change: impl Fn(&mut Progress)) -> Layout {
     for node in &mut layout.nodes {
         node.lost_for_ms = None;
         node.progress.condition = Some(FIT);
-        if node.place.machine == "c" {
+        if node.location.machine == "c" {
             change(&mut node.progress);
         }
     }
@@ -372,7 +372,7 @@ fn spares_replace_faulty_members_when_the_fault_has_lasted() {
         let mut layout = returned(|own| own.condition = Some(Condition { is_steady: false, ..fault }));
         start(&mut layout, "ddd");
         assert_eq!(walk(&goal(3, 2), &mut layout), [""; 0]);
-        for node in layout.nodes.iter_mut().filter(|node| node.place.machine == "c") {
+        for node in layout.nodes.iter_mut().filter(|node| node.location.machine == "c") {
             node.progress.condition = Some(fault);
             node.progress.busy_for_ms = if fault.has_disk { None } else { Some(0) };
         }
@@ -412,11 +412,11 @@ fn a_weaker_machine_leads_no_new_shard() {
     let mut layout = Layout::default();
     start(&mut layout, "cccaaabbb");
     for node in &mut layout.nodes {
-        let level = if node.place.machine == "c" { Level::Async } else { Level::Disk };
+        let level = if node.location.machine == "c" { Level::Async } else { Level::Disk };
         node.progress.condition = Some(Condition { level, ..FIT });
     }
     walk(&goal(3, 2), &mut layout);
-    assert_eq!(layout.owners().filter(|owner| owner.place.machine != "c").count(), 3);
+    assert_eq!(layout.owners().filter(|owner| owner.location.machine != "c").count(), 3);
     assert!(matches!(next(&goal(3, 2), &layout), Next::Wait(Obstacle::Unfit(_, Unfitness::NotDurable))));
 }
 

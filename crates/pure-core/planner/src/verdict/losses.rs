@@ -25,7 +25,7 @@ pub(super) fn remark(layout: &Layout, node: &Node, loss: &Loss) -> Remark {
     let slots = if layout.form == Form::Cluster { slots_text(loss) } else { String::new() };
     let since = time_text(loss.since_unix_s);
     let reason = loss.reason.trim_end_matches('.');
-    let place = match &loss.last_copy {
+    let whereabouts = match &loss.last_copy {
         LastCopy::File(name) => format!("The data are set aside in {name}."),
         LastCopy::Memory => {
             "The keys are hidden in its memory, because set-aside-files is reached or its disk is full. A restart can lose them.".to_owned()
@@ -34,7 +34,7 @@ pub(super) fn remark(layout: &Layout, node: &Node, loss: &Loss) -> Remark {
         LastCopy::None => "No copy of the data is left.".to_owned(),
     };
     let text = format!(
-        "{address} reports the {kind} {id}, of {keys} {noun}{slots} since {since}. {reason}. {place}"
+        "{address} reports the {kind} {id}, of {keys} {noun}{slots} since {since}. {reason}. {whereabouts}"
     );
     let dismissal = format!("`shoal recover {address} --loss {id} --dismiss` accepts the loss.");
     let copy = node.facts().and_then(|facts| facts.copy.as_ref());
@@ -86,7 +86,7 @@ mod tests {
 
     #[test]
     fn a_loss_is_an_alarm_with_all_its_facts() {
-        for (copy, place) in [
+        for (copy, whereabouts) in [
             ("file,location=kept.rdb", "set aside in kept.rdb"),
             ("memory", "hidden in its memory"),
             ("backup,location=s3://b", "The backup in s3://b"),
@@ -95,7 +95,7 @@ mod tests {
             let verdict = Verdict::of(&with_loss(copy));
             let alarm = verdict.alarm().unwrap();
             let facts = "a:01 reports the loss 0000000000ab, of 3 keys in the slots 5-9 12 since 1970-01-02T00:00:00Z. A reason. ";
-            assert!(alarm.text.starts_with(facts) && alarm.text.contains(place), "{alarm}");
+            assert!(alarm.text.starts_with(facts) && alarm.text.contains(whereabouts), "{alarm}");
             assert!(alarm.advice.contains("`shoal recover a:01 --loss 0000000000ab --dismiss`"), "{alarm}");
             assert_eq!(alarm.advice.contains("--dry-run"), copy != "none");
             assert_eq!(verdict.headline(), "All nodes work, but a loss of data is unresolved.");

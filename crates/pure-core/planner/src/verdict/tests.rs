@@ -20,7 +20,7 @@ fn suspecting(suspects: Vec<String>) -> Probed<View> {
 /// A healthy durable cluster in which each node of the machine `c` is changed.
 fn with_change(info: &str, change: impl Fn(&mut Facts)) -> Layout {
     let mut layout = layout(SPREAD, &format!("{DURABLE}{info}"));
-    layout.nodes.iter_mut().filter(|node| node.place.machine == "c").map(facts_of).for_each(change);
+    layout.nodes.iter_mut().filter(|node| node.location.machine == "c").map(facts_of).for_each(change);
     layout
 }
 
@@ -97,7 +97,7 @@ fn a_clock_is_wrong_only_beyond_the_time_of_the_reply() {
     let with = |asked_ms, answered_ms| {
         let mut layout = layout(SPREAD, &format!("{DURABLE}server_time_usec:9000000000000\n"));
         for node in &mut layout.nodes {
-            let times = if node.place.machine == "c" { (asked_ms, answered_ms) } else { (0, 0) };
+            let times = if node.location.machine == "c" { (asked_ms, answered_ms) } else { (0, 0) };
             facts_of(node).note_times(times.0 + 9_000_000_000, times.1 + 9_000_000_000);
         }
         texts(&layout)
@@ -106,7 +106,7 @@ fn a_clock_is_wrong_only_beyond_the_time_of_the_reply() {
     assert_eq!(with(2001, 2500), ["warning: The clock of c:02 is 2 s behind that of b:01."]);
     let mut ahead = layout(SPREAD, DURABLE);
     for node in &mut ahead.nodes {
-        let lead_ms = if node.place.machine == "a" { 7_199_990 } else { 0 };
+        let lead_ms = if node.location.machine == "a" { 7_199_990 } else { 0 };
         facts_of(node).clock_lead_ms = Some((lead_ms, lead_ms));
     }
     assert_eq!(texts(&ahead), ["warning: The clock of a:00 is 120 min ahead of that of c:20."]);
@@ -149,7 +149,7 @@ fn a_cut_link_is_a_fault_and_makes_the_third_machine_necessary() {
         let mut layout = layout(SPREAD, info);
         // One direction is enough.
         let ids = ["n00", "n12", "n21"].map(str::to_owned);
-        for node in layout.nodes.iter_mut().filter(|node| node.place.machine == "c") {
+        for node in layout.nodes.iter_mut().filter(|node| node.location.machine == "c") {
             facts_of(node).view = suspecting(ids.to_vec());
         }
         assert_eq!(texts(&layout), ["warning: c:02 cannot reach a:00 on the bus."]);

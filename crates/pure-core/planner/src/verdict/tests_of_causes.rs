@@ -15,7 +15,7 @@ fn printed(layout: &Layout) -> String {
 }
 
 fn change(layout: &mut Layout, machine: &str, change: impl Fn(&mut Node)) {
-    layout.nodes.iter_mut().filter(|node| node.place.machine == machine).for_each(change);
+    layout.nodes.iter_mut().filter(|node| node.location.machine == machine).for_each(change);
 }
 
 /// A durable cluster whose nodes on the machine `c` have run for this time, and have no links and no votes.

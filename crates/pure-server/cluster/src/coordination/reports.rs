@@ -92,7 +92,7 @@ impl Reports {
             Node {
                 id: node.id.to_string(),
                 address: address_of(node),
-                place: Location {
+                location: Location {
                     zone: node.zone.as_deref().unwrap_or_default().to_owned(),
                     machine: node.host.to_string(),
                 },

@@ -168,10 +168,10 @@ fn a_grant_lasts_until_its_result_is_known() {
         let (export, outputs) = run(&[ExportInput::LinkLost, input.clone()]);
         assert_eq!(export.state(), ExportState::Ended(Outcome::Failed), "{input:?}");
         let revoke = ExportOutput::Revoke { epoch_max: 7 + EPOCHS_GRANTED };
-        let place = |wanted: &ExportOutput| outputs.iter().position(|output| output == wanted);
-        assert_eq!(place(&revoke).is_some(), revokes, "{input:?}");
+        let position = |wanted: &ExportOutput| outputs.iter().position(|output| output == wanted);
+        assert_eq!(position(&revoke).is_some(), revokes, "{input:?}");
         assert!(
-            place(&ExportOutput::Release) > place(&revoke),
+            position(&ExportOutput::Release) > position(&revoke),
             "{input:?}: first the epoch, then the clients"
         );
     }

@@ -24,12 +24,12 @@ impl Hottest {
             return false;
         }
         // A key with an equal counter ranks below the earlier ones.
-        let place = self.keys.iter().take_while(|(other, _)| counter > *other).count();
+        let position = self.keys.iter().take_while(|(other, _)| counter > *other).count();
         let is_full = self.keys.len() >= self.limit;
-        if is_full && place == 0 {
+        if is_full && position == 0 {
             return false;
         }
-        self.keys.insert(place, (counter, quote(key)));
+        self.keys.insert(position, (counter, quote(key)));
         self.keys.drain(..usize::from(is_full));
         true
     }

@@ -93,11 +93,11 @@ pub(crate) fn run(servers: Servers<'_>, request: &Request, allows_changes: bool)
     if let Some(warning) = command.and_then(rules::warning)
         && !request.confirmed
     {
-        let place = match &peers[..] {
+        let nodes = match &peers[..] {
             [peer] => peer.address.clone(),
             _ => format!("{} nodes", peers.len()),
         };
-        return Err(Refusal::unconfirmed(&format!("{name} {warning}. It will run on {place}.")));
+        return Err(Refusal::unconfirmed(&format!("{name} {warning}. It will run on {nodes}.")));
     }
     let (entrance, forwarding_problem) = match find_entrance(servers, request, &words, &peers) {
         Ok(entrance) => (entrance, None),

@@ -216,12 +216,12 @@ impl Node {
 
 impl Change {
     pub fn write(&self, key: &[u8], path: &Path, shown: &Node) -> Write {
-        let place = path.text();
-        let mut checks = shown.checks(key, &place);
+        let path_text = path.text();
+        let mut checks = shown.checks(key, &path_text);
         let command = match self {
-            Self::Replace { text } => words("JSON.SET", key, &[&place, text]),
-            Self::Remove => words("JSON.DEL", key, &[&place]),
-            Self::Add { name: None, text } => words("JSON.ARRAPPEND", key, &[&place, text]),
+            Self::Replace { text } => words("JSON.SET", key, &[&path_text, text]),
+            Self::Remove => words("JSON.DEL", key, &[&path_text]),
+            Self::Add { name: None, text } => words("JSON.ARRAPPEND", key, &[&path_text, text]),
             Self::Add { name: Some(name), text } => {
                 let field = path.child(PathSegment::Name(name.clone())).text();
                 checks.push(Check::null(words("JSON.TYPE", key, &[&field]), "This field exists."));

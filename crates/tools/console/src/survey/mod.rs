@@ -245,7 +245,8 @@ impl Survey {
                 && is_fresh
             {
                 // Equal nodes keep their places, so that the view does not change back and forth.
-                let place = self.witnesses.iter().position(|witness| witness == address).unwrap_or(WITNESSES);
+                let position =
+                    self.witnesses.iter().position(|witness| witness == address).unwrap_or(WITNESSES);
                 // The way to the top of a chain leads through the replica that the view lists as the primary.
                 let is_above = facts.form == Form::Server
                     && facts.link.is_some()
@@ -253,7 +254,7 @@ impl Survey {
                     && self.topology.find(address).is_some_and(|member| member.role == Role::Primary);
                 ranked.push((
                     std::cmp::Reverse((facts.form, facts.rank.0, is_above, facts.rank)),
-                    place,
+                    position,
                     address,
                 ));
             }

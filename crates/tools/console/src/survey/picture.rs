@@ -61,13 +61,16 @@ impl<'a> Picture<'a> {
             row.lag_bytes = of_primary.and_then(|primary| row.facts?.lag_bytes(&member.address, primary));
             row.is_connected = member.observed.is_connected && survey.knows_connection_to(&member.address);
             // Shorter addresses come first, so that port 9999 precedes port 10000.
-            let place = |KnownServer { node, role }: &'a KnownServer| {
+            let position = |KnownServer { node, role }: &'a KnownServer| {
                 (*role, node.address.len(), &node.address, &node.id)
             };
-            ((head.node.slots.first().map_or(u16::MAX, |range| range.0), place(head), place(server)), row)
+            (
+                (head.node.slots.first().map_or(u16::MAX, |range| range.0), position(head), position(server)),
+                row,
+            )
         };
         let mut rows: Vec<_> = topology.members.iter().map(row).collect();
-        rows.sort_by_key(|(place, _)| *place);
+        rows.sort_by_key(|(position, _)| *position);
         let is_member = |own: &Facts| {
             rows.iter().any(|(_, row)| row.facts.is_some_and(|facts| facts.run_id == own.run_id))
         };
@@ -200,7 +203,7 @@ impl<'a> Row<'a> {
         let KnownServer { node: ref member, role } = *server;
         let facts = observed.and_then(Observed::facts);
         let last = observed.and_then(|observed| observed.last.as_ref());
-        let zone = last.map_or(&member.place.zone, |(reading, _)| &reading.facts.zone);
+        let zone = last.map_or(&member.location.zone, |(reading, _)| &reading.facts.zone);
         let mut row = Self {
             member,
             role,
@@ -225,7 +228,7 @@ impl<'a> Row<'a> {
     fn to_node(&self) -> Node {
         let answer = self.facts.cloned().map(Ok).or_else(|| self.problem.clone().map(Err));
         let mut node = answered(self.member.clone(), answer);
-        node.place.zone = self.zone.to_owned();
+        node.location.zone = self.zone.to_owned();
         node.observed.is_connected = self.is_connected;
         node
     }

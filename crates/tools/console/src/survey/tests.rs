@@ -348,13 +348,14 @@ fn a_proxy_leads_to_its_cluster() {
 
 #[test]
 fn a_chain_of_replicas_is_found_from_each_of_its_servers() {
-    let info = |place: u32| {
-        let above = format!("role:slave\nmaster_host:h\nmaster_port:{}\nmaster_link_status:up\n", place - 1);
-        let below = format!("slave0:ip=h,port={},state=online,offset=0\n", place + 1);
+    let info = |position: u32| {
+        let above =
+            format!("role:slave\nmaster_host:h\nmaster_port:{}\nmaster_link_status:up\n", position - 1);
+        let below = format!("slave0:ip=h,port={},state=online,offset=0\n", position + 1);
         format!(
-            "run_id:{place}\nuptime_in_seconds:99\n{}{}",
-            if place > 1 { &above } else { "" },
-            if place < 4 { &below } else { "" }
+            "run_id:{position}\nuptime_in_seconds:99\n{}{}",
+            if position > 1 { &above } else { "" },
+            if position < 4 { &below } else { "" }
         )
     };
     for seed in 1..=4 {

@@ -64,11 +64,11 @@ pub(super) fn must_be_unused(directory: &DataDirectory) -> Outcome {
 /// Moves the directory of a removed node away. It may contain files that the user still needs.
 pub(super) fn set_aside(directory: &DataDirectory, port: u16) -> Outcome {
     let removed = directory.path(REMOVED_DIRECTORY);
-    let mut places = (1..=u16::MAX).map(|number| removed.join(format!("{port}-{number}")));
+    let mut paths = (1..=u16::MAX).map(|number| removed.join(format!("{port}-{number}")));
     let mut rename = || {
         fs::create_dir_all(&removed)?;
-        let place = places.find(|place| !place.exists()).ok_or(io::ErrorKind::AlreadyExists)?;
-        fs::rename(directory.node_path(port), place)
+        let path = paths.find(|path| !path.exists()).ok_or(io::ErrorKind::AlreadyExists)?;
+        fs::rename(directory.node_path(port), path)
     };
     rename().or_fail(format!("cannot move {directory}/{port} to {}", removed.display()))
 }

@@ -44,10 +44,10 @@ pub(super) fn set_aside_lost(
     for &port in stopped.iter().filter(|port| !sound.contains_key(port) && is_replaceable(**port, &sound)) {
         let moved = set_aside(&directory.node_path(port))
             .or_fail(format!("cannot move the files in {directory}/{port}"))?;
-        done.extend(moved.map(|place| {
+        done.extend(moved.map(|path| {
             format!(
                 "127.0.0.1:{port} had no valid nodes.conf of its own. Its old files are in {}.",
-                place.display()
+                path.display()
             )
         }));
     }
@@ -83,9 +83,9 @@ fn set_aside(node_path: &Path) -> io::Result<Option<PathBuf>> {
     if files.is_empty() || !is_usual {
         return Ok(None);
     }
-    let mut places = (1..=SET_ASIDE_MAX).map(|number| node_path.join(format!("old-{number}")));
-    let place = places.find(|place| !place.exists()).ok_or(io::ErrorKind::AlreadyExists)?;
-    fs::create_dir(&place)?;
-    files.into_iter().try_for_each(|file| fs::rename(node_path.join(file), place.join(file)))?;
-    Ok(Some(place))
+    let mut paths = (1..=SET_ASIDE_MAX).map(|number| node_path.join(format!("old-{number}")));
+    let path = paths.find(|path| !path.exists()).ok_or(io::ErrorKind::AlreadyExists)?;
+    fs::create_dir(&path)?;
+    files.into_iter().try_for_each(|file| fs::rename(node_path.join(file), path.join(file)))?;
+    Ok(Some(path))
 }

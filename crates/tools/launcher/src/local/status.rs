@@ -20,7 +20,7 @@ pub(super) fn overview(plan: &Plan, report: &Report) -> String {
     let mut text = report::table(Mode::Local, &report.nodes);
     text += &promise::line(plan, &report.nodes);
     text += &outlook(&report.layout);
-    for remark in Verdict::of(&report.layout).remarks.iter().filter(|remark| remark.topic == Topic::Places) {
+    for remark in Verdict::of(&report.layout).remarks.iter().filter(|remark| remark.topic == Topic::Domains) {
         let _ = writeln!(text, "Warning:  {} {}", remark.text, remark.advice);
     }
     text
@@ -95,6 +95,6 @@ pub(super) fn summary(directory: &DataDirectory, plan: &Plan, report: &Report) -
         Some(reason) => format!("Not all is well: {reason}."),
     };
     // The overview has the remarks about places.
-    let remarks = verdict.remarks.iter().filter(|remark| remark.topic != Topic::Places);
+    let remarks = verdict.remarks.iter().filter(|remark| remark.topic != Topic::Domains);
     remarks.map(ToString::to_string).collect::<String>() + &printable(&last) + "\n"
 }

@@ -103,7 +103,7 @@ fn layout(members: &[Answer]) -> Layout {
     let mut layout = layout::of(&Vec::from_iter(members.iter().map(report)), Source::Answers(Form::Cluster));
     layout.nodes.truncate(members.len());
     for node in &mut layout.nodes {
-        node.place = Location::default();
+        node.location = Location::default();
         // A failover by hand also works with `cluster-replica-no-failover`.
         node.progress.stays_replica = false;
     }

@@ -4,7 +4,7 @@ use shoal_formats::rdb::{Element, ModuleField, ModuleId, RdbEvent};
 use shoal_protocol::quoting::quote;
 
 /// The place of the source among the fields of a series. Without a source, a number has this place.
-const SOURCE_PLACE: usize = 9;
+const SOURCE_POSITION: usize = 9;
 
 #[derive(Default)]
 pub(super) struct SplitRules {
@@ -23,7 +23,7 @@ impl SplitRules {
                 let is_series = open.module_id().is_some_and(ModuleId::is_series);
                 self.open = is_series.then(|| (open.key.to_vec(), 0));
             }
-            (RdbEvent::Element(field), Some((key, SOURCE_PLACE))) => {
+            (RdbEvent::Element(field), Some((key, SOURCE_POSITION))) => {
                 if let Element::Module(ModuleField::Text(source)) = field
                     && !is_sent(source)
                 {
@@ -32,7 +32,7 @@ impl SplitRules {
                 }
                 self.open = None;
             }
-            (RdbEvent::Element(_), Some((_, place))) => *place += 1,
+            (RdbEvent::Element(_), Some((_, position))) => *position += 1,
             _ => {}
         }
     }
