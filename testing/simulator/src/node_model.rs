@@ -1,11 +1,12 @@
-//! The executor of a simulated node. It has only the parts that the machine can see: role, replication offset, pause and
-//! acknowledged writes.
+//! The executor of a simulated node. It has only the parts that the machine can see: role, replication
+//! offset, pause and acknowledged writes.
 
 use crate::keys::Keys;
 use crate::migrations::Migrations;
 use shoal_cluster::view::{RestartStage, ViewRole};
 use shoal_cluster::{
-    ClusterView, MachineMessage, NodeId, NodeMessage, NodeOrder, NodeStatus, PrimaryLink, SlotRanges, SlotSet,
+    ClusterView, MachineMessage, NodeId, NodeMessage, NodeStatus, PrimaryLink, SlotRanges, SlotSet,
+    ViewAction,
 };
 use shoal_replication::{Consent, Expectation, Introduction, ReplicationId};
 use shoal_state_machine::Monotonic;
@@ -88,10 +89,10 @@ impl NodeModel {
     pub(crate) fn drain(&mut self, now_us: u64, replies: &mut Vec<NodeMessage>) {
         while let Some(message) = self.inbox.pop_front() {
             match message {
-                MachineMessage::View { view, orders } => {
+                MachineMessage::View { view, view_actions } => {
                     self.empty_what_came_back(&view);
-                    let is_promoted = orders.contains(&NodeOrder::BecomePrimary);
-                    for order in orders {
+                    let is_promoted = view_actions.contains(&ViewAction::BecomePrimary);
+                    for order in view_actions {
                         self.obey(now_us, order);
                     }
                     self.migrations.see_claims(&view);
@@ -135,25 +136,25 @@ impl NodeModel {
         self.keys.drop_slots(&slots);
     }
 
-    fn obey(&mut self, now_us: u64, order: NodeOrder) {
+    fn obey(&mut self, now_us: u64, order: ViewAction) {
         match order {
-            NodeOrder::Follow { primary, host, .. } => {
+            ViewAction::Follow { primary, host, .. } => {
                 self.primary_host = host;
                 self.has_caught_up &= self.following == Some(primary);
                 self.following = Some(primary);
                 self.hidden = SlotSet::empty();
                 self.set_link(now_us, false);
             }
-            NodeOrder::BecomePrimary => self.following = None,
-            NodeOrder::HideSlots { slots } => self.hidden = self.hidden.union(&slots.to_set()),
-            NodeOrder::DropSlots { slots } => {
+            ViewAction::BecomePrimary => self.following = None,
+            ViewAction::HideSlots { slots } => self.hidden = self.hidden.union(&slots.to_set()),
+            ViewAction::DropSlots { slots } => {
                 // The old keys of arriving slots are already deleted.
                 let slots: SlotRanges =
                     slots.iter().filter(|&slot| !self.migrations.is_importing(slot)).collect();
                 self.hidden = self.hidden.minus(&slots.to_set());
                 self.keys.drop_slots(&slots);
             }
-            NodeOrder::DropAllKeys => {
+            ViewAction::DropAllKeys => {
                 self.offset = 0;
                 self.keys.clear();
             }

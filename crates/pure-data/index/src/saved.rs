@@ -14,7 +14,7 @@ use crate::storage::{Tree, varint};
 use crate::{Budget, DocumentId, Index};
 use shoal_hnsw::{LEVEL_MAX, LINKS_MAX, NodeId};
 use shoal_protocol::block_bytes;
-use shoal_store::account::{Account, Claim};
+use shoal_store::account::{Account, Booking};
 use std::sync::Arc;
 
 const VERSION: u8 = 1;
@@ -34,7 +34,7 @@ pub struct Saved {
     /// The field, the saved id, the document and the position of each adopted node.
     /// A removal can change its present id.
     adopted: Tree<(u32, NodeId, DocumentId, u32)>,
-    claim: Option<Arc<Claim>>,
+    booking: Option<Arc<Booking>>,
 }
 
 struct SavedNode<'a> {
@@ -65,7 +65,7 @@ impl Index {
             .or_else(|| self.link_next())
             .is_some_and(|work_ns| budget.spend(work_ns).is_ok())
         {}
-        self.saved.claim.iter().for_each(|claim| claim.raise_to(self.saved.size_bytes()));
+        self.saved.booking.iter().for_each(|booking| booking.raise_to(self.saved.size_bytes()));
     }
 
     /// Writes the links of all graphs, in pieces of at most 1 MiB.
@@ -105,7 +105,7 @@ impl Index {
     /// Counts the loaded pieces for this account until they are adopted.
     /// They are not data, so they must cause no eviction.
     pub fn charge_loaded_graphs(&mut self, account: &Account) {
-        self.saved.claim = Some(account.claim(self.saved.size_bytes()).into());
+        self.saved.booking = Some(account.book(self.saved.size_bytes()).into());
     }
 
     fn encode_node(&self, field: &VectorField, position: usize, node: NodeId) -> Option<Vec<u8>> {

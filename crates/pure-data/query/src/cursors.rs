@@ -6,7 +6,7 @@ use crate::reply::Rows;
 use crate::request::{CursorOptions, Shape};
 use crate::{Plan, Question};
 use shoal_protocol::{ErrorReply, Outcome, Reply};
-use shoal_store::account::{Account, Claim};
+use shoal_store::account::{Account, Booking};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -61,7 +61,7 @@ struct Cursor {
     uses: Arc<()>,
     size_bytes: usize,
     /// The rows are not data, so they must cause no eviction.
-    claim: Option<Claim>,
+    booking: Option<Booking>,
     total: u64,
     shape: Shape,
     warnings: BTreeSet<String>,
@@ -223,7 +223,7 @@ impl Cursors {
         while cursors.contains_key(&id) {
             id += 1;
         }
-        cursor.claim = Some(self.account.claim(cursor.size_bytes));
+        cursor.booking = Some(self.account.book(cursor.size_bytes));
         cursors.insert(id, cursor);
         Ok(id)
     }
@@ -241,7 +241,7 @@ impl Cursor {
             opening,
             rows: table.rows.into_iter(),
             size_bytes,
-            claim: None,
+            booking: None,
             rest: None,
             refills: 0,
             was_full: false,
@@ -287,7 +287,7 @@ impl Cursor {
         }
         self.size_bytes -= bytes;
         self.was_full = rows.len() == self.opening.options.count;
-        self.claim = self.claim.as_ref().map(|claim| claim.account().claim(self.size_bytes));
+        self.booking = self.booking.as_ref().map(|booking| booking.account().book(self.size_bytes));
         rows
     }
 }

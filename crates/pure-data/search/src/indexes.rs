@@ -10,7 +10,7 @@ use shoal_index::{Budget, Exhausted, Index};
 use shoal_protocol::number::parse_i64;
 use shoal_query::Cursors;
 use shoal_state_machine::{Monotonic, Now};
-use shoal_store::account::Claim;
+use shoal_store::account::Booking;
 use shoal_store::database::{FrozenIndexes, Indexes, Indexing};
 use shoal_store::table::Item;
 use shoal_store::{Database, Layout, Removed};
@@ -55,7 +55,7 @@ struct Frozen {
     catalogue: Arc<Catalogue>,
     /// The indexes with vectors.
     indexes: Vec<(Vec<u8>, Index)>,
-    claim: Option<Arc<Claim>>,
+    booking: Option<Arc<Booking>>,
 }
 
 impl DatabaseIndexes {
@@ -318,7 +318,7 @@ impl Indexes for DatabaseIndexes {
             .filter(|(_, live)| live.index().has_vectors())
             .map(|(name, live)| (name.clone(), live.index().clone()))
             .collect();
-        Box::new(Frozen { catalogue: self.catalogue.clone(), indexes, claim: None })
+        Box::new(Frozen { catalogue: self.catalogue.clone(), indexes, booking: None })
     }
 }
 
@@ -327,12 +327,12 @@ impl FrozenIndexes for Frozen {
         self.indexes.iter().map(|(_, index)| index.size_bytes()).sum()
     }
 
-    fn hold(&mut self, claim: Arc<Claim>) {
-        self.claim = Some(claim);
+    fn hold(&mut self, booking: Arc<Booking>) {
+        self.booking = Some(booking);
     }
 
     fn save(&self, write: &mut dyn FnMut(Stored)) {
-        let _buffers = self.claim.as_ref().map(|claim| claim.account().claim(SAVING_BYTES));
+        let _buffers = self.booking.as_ref().map(|booking| booking.account().book(SAVING_BYTES));
         self.catalogue.records().for_each(|record| write(Stored::Record(record.clone())));
         for (name, index) in &self.indexes {
             index.save_graphs(&mut |piece| {

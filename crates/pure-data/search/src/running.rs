@@ -14,7 +14,7 @@ use shoal_query::{
     Answer, Circumstances, Condition, Cursors, Documents, Kind, Need, Plan, Question, Stop, Task,
 };
 use shoal_state_machine::Now;
-use shoal_store::account::Claim;
+use shoal_store::account::Booking;
 use shoal_store::database::Moment;
 use shoal_store::long_read::{self, Job, Pending, Progress};
 use shoal_store::{Database, Entry, KeyContext, Keyspace};
@@ -79,7 +79,7 @@ struct Parcel {
     outcome: Outcome,
     elsewhere_us: u64,
     /// The memory of the rows is not data.
-    rows: Claim,
+    rows: Booking,
 }
 
 struct Values<'a>(&'a Database, Option<&'a Moment>);
@@ -151,7 +151,7 @@ pub(crate) fn begin(context: &mut KeyContext<'_, '_>, name: &[u8], scope: Scope,
                     let moment = indexing.begin_moment(
                         index.definition().prefixes.clone(),
                         room_bytes,
-                        account.claim(0),
+                        account.book(0),
                     );
                     let parcel = Parcel {
                         run,
@@ -159,9 +159,9 @@ pub(crate) fn begin(context: &mut KeyContext<'_, '_>, name: &[u8], scope: Scope,
                         output: OutputBuffer::new(),
                         outcome: Ok(()),
                         elsewhere_us: 0,
-                        rows: account.claim(0),
+                        rows: account.book(0),
                     };
-                    parcel.claim_rows();
+                    parcel.book_rows();
                     Ok(Some(LongRun { moment, parcel: Some(Box::new(parcel)), pending: None }))
                 }
             }
@@ -329,12 +329,12 @@ impl Parcel {
     }
 
     fn end_step(&mut self, result: Result<(), Stop>, spent_us: u64) -> Outcome {
-        self.claim_rows();
+        self.book_rows();
         self.run.account(result, spent_us)
     }
 
     /// Growing buffers can take twice the size of their contents.
-    fn claim_rows(&self) {
+    fn book_rows(&self) {
         let bytes = match &self.run.phase {
             Phase::Computing(task) | Phase::Loading(task) => task.size_bytes(),
             Phase::Answered(answer) => answer.size_bytes(),

@@ -1,7 +1,7 @@
 //! Counts the memory that belongs to no key: the old values of snapshots and long reads, and values that wait
 //! to be freed.
 //!
-//! A [`Claim`] begins before its memory is allocated or taken over, and ends after that memory is free, on
+//! A [`Booking`] begins before its memory is allocated or taken over, and ends after that memory is free, on
 //! any thread. Large values take long to measure, so an [`Account`] watches them:
 //!
 //! ```text
@@ -29,7 +29,7 @@ pub(crate) const SAMPLES: usize = 8;
 /// The smallest block, and the pointer to it.
 const ALLOCATION_MIN_BYTES: usize = 16;
 /// The memory for watching one value, without the name of its key.
-const WATCH_BYTES: usize = size_of::<Kept>() + size_of::<Claim>() + 2 * size_of::<FrozenValue>();
+const WATCH_BYTES: usize = size_of::<Kept>() + size_of::<Booking>() + 2 * size_of::<FrozenValue>();
 
 /// The memory of one owner. Clones are the same account.
 #[derive(Clone, Debug, Default)]
@@ -47,22 +47,22 @@ struct Watched {
     frozen: Vec<FrozenValue>,
     unmeasured: Vec<Watch>,
     /// Another thread began to free these values before they were measured.
-    vanishing: Vec<Weak<Claim>>,
+    vanishing: Vec<Weak<Booking>>,
 }
 
-/// Bytes that count for an account until the claim is dropped.
+/// Bytes that count for an account until the booking is dropped.
 #[derive(Debug)]
-pub struct Claim {
+pub struct Booking {
     account: Account,
     bytes: AtomicUsize,
 }
 
-/// Entries that do not change any more, with their claim.
+/// Entries that do not change any more, with their booking.
 #[derive(Debug)]
 pub struct Kept {
     contents: Garbage,
     /// This field is dropped after the contents.
-    claim: Arc<Claim>,
+    booking: Arc<Booking>,
 }
 
 // SAFETY: entries and tables own all that they point to, and change nothing through a shared reference.
@@ -71,7 +71,7 @@ unsafe impl Sync for Kept {}
 #[derive(Debug)]
 struct Watch {
     kept: Weak<Kept>,
-    claim: Weak<Claim>,
+    booking: Weak<Booking>,
     least_bytes: usize,
     measured_bytes: usize,
     /// The place at which [`Garbage::measure`] continues.
@@ -96,10 +96,10 @@ impl Account {
         self.0.bytes.load(Ordering::Acquire) as u64
     }
 
-    pub fn claim(&self, bytes: usize) -> Claim {
-        let claim = Claim { account: self.clone(), bytes: AtomicUsize::new(0) };
-        claim.raise_to(bytes);
-        claim
+    pub fn book(&self, bytes: usize) -> Booking {
+        let booking = Booking { account: self.clone(), bytes: AtomicUsize::new(0) };
+        booking.raise_to(bytes);
+        booking
     }
 
     /// Takes over entries that the keyspace has given up.
@@ -160,7 +160,7 @@ impl Account {
         let watched = &mut *self.watched();
         watched.unmeasured.retain(|watch| !watch.is_over());
         watched.unmeasured.shrink_to_fit();
-        watched.vanishing.retain(|claim| claim.strong_count() > 0);
+        watched.vanishing.retain(|booking| booking.strong_count() > 0);
         watched.frozen.shrink_to_fit();
     }
 
@@ -170,12 +170,12 @@ impl Account {
         let watched = &mut *self.watched();
         let Some(mut watch) = watched.unmeasured.pop() else { return false };
         let Some(kept) = watch.kept.upgrade() else {
-            watched.vanishing.push(watch.claim);
+            watched.vanishing.push(watch.booking);
             return true;
         };
         let (bytes, has_more) = kept.contents.measure(&mut watch.part, &mut watch.cursor);
         watch.measured_bytes += bytes;
-        kept.claim.raise_to(watch.measured_bytes);
+        kept.booking.raise_to(watch.measured_bytes);
         watched.unmeasured.extend(has_more.then_some(watch));
         garbage.extend(Arc::into_inner(kept).map(|kept| kept.contents));
         true
@@ -184,7 +184,7 @@ impl Account {
     /// Whether the size of all values is known.
     pub(crate) fn is_complete(&self) -> bool {
         let watched = &mut *self.watched();
-        watched.vanishing.retain(|claim| claim.strong_count() > 0);
+        watched.vanishing.retain(|booking| booking.strong_count() > 0);
         watched.vanishing.is_empty() && watched.unmeasured.is_empty()
     }
 
@@ -193,10 +193,10 @@ impl Account {
             Garbage::Entry(entry) if entry.is_string() => entry.size_bytes(0),
             _ => contents.cost() * ALLOCATION_MIN_BYTES,
         };
-        let kept = Arc::new(Kept { contents, claim: Arc::new(self.claim(own_bytes)) });
+        let kept = Arc::new(Kept { contents, booking: Arc::new(self.book(own_bytes)) });
         let watch = Watch {
             kept: Arc::downgrade(&kept),
-            claim: Arc::downgrade(&kept.claim),
+            booking: Arc::downgrade(&kept.booking),
             least_bytes: own_bytes + least_bytes,
             measured_bytes: own_bytes,
             part: 0,
@@ -212,8 +212,8 @@ impl Account {
 
 impl Watched {
     fn adopt(&mut self, watch: Watch) {
-        if let Some(claim) = watch.claim.upgrade() {
-            claim.raise_to(watch.least_bytes);
+        if let Some(booking) = watch.booking.upgrade() {
+            booking.raise_to(watch.least_bytes);
             self.unmeasured.push(watch);
         }
     }
@@ -223,7 +223,7 @@ impl FrozenValue {
     /// Claims the parts that changes have left to the value.
     /// Returns false if the key may have none of its parts.
     fn review<'k>(&mut self, find: impl Fn(usize, &[u8]) -> Option<ItemRef<'k, Entry>>) -> bool {
-        let Some(claim) = self.watch.claim.upgrade() else { return false };
+        let Some(booking) = self.watch.booking.upgrade() else { return false };
         let Some(entry) = find(self.database, &self.key) else { return false };
         if entry.value_identity() == self.identity {
             self.since = Since::now();
@@ -232,7 +232,7 @@ impl FrozenValue {
         let left_bytes = self.since.left_bytes();
         let is_partly_shared = left_bytes < self.shared_bytes;
         if is_partly_shared {
-            claim.raise_to(self.watch.measured_bytes + left_bytes);
+            booking.raise_to(self.watch.measured_bytes + left_bytes);
         }
         is_partly_shared
     }
@@ -240,11 +240,11 @@ impl FrozenValue {
 
 impl Watch {
     fn is_over(&self) -> bool {
-        self.claim.strong_count() == 0
+        self.booking.strong_count() == 0
     }
 }
 
-impl Claim {
+impl Booking {
     pub fn account(&self) -> &Account {
         &self.account
     }
@@ -263,7 +263,7 @@ impl Claim {
     }
 }
 
-impl Drop for Claim {
+impl Drop for Booking {
     fn drop(&mut self) {
         self.account.0.bytes.fetch_sub(*self.bytes.get_mut(), Ordering::AcqRel);
     }
@@ -282,7 +282,7 @@ impl Kept {
     }
 
     /// The memory that would be free without these entries, as far as it is known.
-    pub(crate) fn claimed_bytes(&self) -> usize {
-        self.claim.bytes.load(Ordering::Relaxed)
+    pub(crate) fn booked_bytes(&self) -> usize {
+        self.booking.bytes.load(Ordering::Relaxed)
     }
 }

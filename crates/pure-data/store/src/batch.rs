@@ -1,6 +1,6 @@
 //! Keys on their way from a walk (`database/walk.rs`) to the thread that writes the snapshot.
 
-use crate::account::{Account, Claim, Kept, SAMPLES};
+use crate::account::{Account, Booking, Kept, SAMPLES};
 use crate::entry::{Entry, Text, Value};
 use crate::garbage::Garbage;
 use crate::table::{Item, Table};
@@ -65,7 +65,7 @@ pub struct Batch {
     /// The memory of the copied collections and entries.
     copied_bytes: usize,
     /// This field is dropped last.
-    claim: Claim,
+    booking: Booking,
 }
 
 impl Batch {
@@ -78,13 +78,13 @@ impl Batch {
             kept: Vec::new(),
             weight: 0,
             copied_bytes: 0,
-            claim: account.claim(0),
+            booking: account.book(0),
         }
     }
 
     /// An empty batch of the same walk.
     pub(crate) fn successor(&self) -> Self {
-        Self::new(self.database, self.claim.account())
+        Self::new(self.database, self.booking.account())
     }
 
     pub fn database(&self) -> usize {
@@ -110,9 +110,9 @@ impl Batch {
         if value_bytes < FROZEN_MIN_BYTES || matches!(entry.text(), Some(Text::Bytes(_))) {
             self.copy(entry, value_bytes);
         } else if is_changing && entry.text().is_some() {
-            self.kept.push((self.claim.account().keep(Garbage::Entry(entry.freeze())), 0));
+            self.kept.push((self.booking.account().keep(Garbage::Entry(entry.freeze())), 0));
         } else {
-            self.kept.push((self.claim.account().borrow(self.database, entry.freeze()), 0));
+            self.kept.push((self.booking.account().borrow(self.database, entry.freeze()), 0));
         }
         self.weight += (entry.key().len() + size_of::<Saved>() + value_bytes) as u64;
     }
@@ -142,7 +142,7 @@ impl Batch {
         if is_on_disk {
             copy.set_access(entry.access());
             self.cold.push(copy);
-            self.raise_claim();
+            self.raise_booking();
         } else {
             self.bytes.extend_from_slice(entry.key());
             self.add_saved(entry, SavedValue::Shrunk(copy));
@@ -154,14 +154,14 @@ impl Batch {
     fn add_saved(&mut self, entry: &Entry, value: SavedValue) {
         let key_bytes = entry.key().len();
         self.saved.push(Saved { key_bytes, value, expiry_ms: entry.expiry_ms(), access: entry.access() });
-        self.raise_claim();
+        self.raise_booking();
     }
 
     #[inline]
-    fn raise_claim(&self) {
+    fn raise_booking(&self) {
         let list_bytes = block_bytes(self.saved.capacity() * size_of::<Saved>())
             + self.cold.capacity() * size_of::<Entry>();
-        self.claim.raise_to(
+        self.booking.raise_to(
             size_of::<Self>() + block_bytes(self.bytes.capacity()) + list_bytes + self.copied_bytes,
         );
     }
@@ -170,7 +170,7 @@ impl Batch {
     pub(crate) fn push_table(&mut self, table: Box<Table<Entry>>, from: u64) {
         let sizes: Vec<usize> = table.iter().take(SAMPLES).map(|entry| entry.size_bytes(SAMPLES)).collect();
         self.weight += (sizes.iter().sum::<usize>() / sizes.len().max(1) * table.len()) as u64;
-        self.kept.push((self.claim.account().keep(Garbage::Tables(vec![table], Default::default())), from));
+        self.kept.push((self.booking.account().keep(Garbage::Tables(vec![table], Default::default())), from));
     }
 
     pub fn for_each(&self, mut visit: impl FnMut(Record<'_>)) {

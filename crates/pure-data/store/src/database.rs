@@ -181,9 +181,13 @@ impl Database {
     }
 
     /// From now on, the claim covers the old parts that only the frozen indexes need.
-    pub(crate) fn charge_snapshot(&mut self, frozen: &mut dyn FrozenIndexes, claim: crate::account::Claim) {
+    pub(crate) fn charge_snapshot(
+        &mut self,
+        frozen: &mut dyn FrozenIndexes,
+        booking: crate::account::Booking,
+    ) {
         if let Some(indexing) = &mut self.indexing {
-            indexing.charge_snapshot(frozen, claim.into());
+            indexing.charge_snapshot(frozen, booking.into());
         }
     }
 

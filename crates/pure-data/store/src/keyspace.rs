@@ -325,7 +325,7 @@ impl Keyspace {
             census.indexes.clear();
         }
         for (number, frozen) in &mut census.indexes {
-            self.databases[*number].charge_snapshot(&mut **frozen, self.snapshot_memory.claim(0));
+            self.databases[*number].charge_snapshot(&mut **frozen, self.snapshot_memory.book(0));
         }
         for (number, (database, counts)) in self.databases.iter_mut().zip(&mut census.databases).enumerate() {
             counts.0 = database.begin_walk(Batch::new(number, &self.snapshot_memory), slots);

@@ -8,8 +8,8 @@
 //! **The node** (executor) owns keys, clients and replication.
 //! It sends [`NodeMessage`]s and receives [`MachineMessage`]s. Its duties:
 //! - It handles all waiting messages of the state machine before it runs the next batch of commands. It
-//!   answers every [`MachineMessage::View`] with [`NodeMessage::Applied`] once the view and its orders are in
-//!   force.
+//!   answers every [`MachineMessage::View`] with [`NodeMessage::Applied`] once the view and its actions are
+//!   in force.
 //! - It sends [`NodeMessage::Status`] after a change, but at most every 100 ms. It also sends it at least
 //!   every [`STATUS_INTERVAL_MS`], or every eighth of node-timeout if that is shorter. Every message counts
 //!   as progress. A long command, a script or loading can keep the executor from sending. Then the shell
@@ -206,7 +206,7 @@ pub enum NodeMessage {
         /// The offset of the replication stream.
         offset: u64,
     },
-    /// A view and its orders are in force.
+    /// A view and its actions are in force.
     Applied {
         /// [`ClusterView::version`].
         version: u64,
@@ -309,13 +309,13 @@ impl Default for PrimaryLink {
 /// The messages from the state machine to the executor.
 #[derive(Clone, Debug)]
 pub enum MachineMessage {
-    /// A new view, and the orders that belong to it. The executor answers with [`NodeMessage::Applied`].
+    /// A new view, and the actions that belong to it. The executor answers with [`NodeMessage::Applied`].
     View {
         /// The view that routes requests from now on.
         view: Arc<ClusterView>,
-        /// The orders. The executor carries them out together with the view, in this order, before any
+        /// The actions. The executor carries them out together with the view, in this order, before any
         /// further command.
-        orders: Vec<NodeOrder>,
+        view_actions: Vec<ViewAction>,
     },
     /// Stop writes (and expiry and eviction), then answer [`NodeMessage::Paused`].
     PauseWrites {
@@ -357,9 +357,9 @@ pub enum MachineMessage {
     ReportOffset { reach: u64 },
 }
 
-/// An order that the executor carries out together with a new view.
+/// An action that the executor carries out together with a new view.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum NodeOrder {
+pub enum ViewAction {
     /// Become a replica of this primary, or follow it to a new address.
     Follow {
         primary: NodeId,
@@ -370,8 +370,8 @@ pub enum NodeOrder {
     },
     /// Become a primary and keep the data.
     BecomePrimary,
-    /// Hide the keys of slots that now belong to other nodes, but keep them until [`NodeOrder::DropSlots`]. A
-    /// replica that does not know the new owner may win an election, and then needs the keys. If such slots
+    /// Hide the keys of slots that now belong to other nodes, but keep them until [`ViewAction::DropSlots`].
+    /// A replica that does not know the new owner may win an election, and then needs the keys. If such slots
     /// come back to this node earlier, their keys are outdated, and the executor deletes them at once.
     HideSlots { slots: SlotRanges },
     /// Delete the keys of slots that now belong to other nodes.

@@ -4,7 +4,7 @@
 //!             commands, status                typed messages
 //!   executor  ---------------->  ClusterMachine  <---------->  wire codec  <-->  bus sockets
 //!   (node)    <----------------   (this crate)                                  of the shell
-//!             views, orders            |
+//!             views, actions            |
 //!                                      v  Persist / Persisted
 //!                                  nodes.conf
 //! ```
@@ -52,8 +52,8 @@ pub use failure_reports::FailureReports;
 pub use flags::NodeFlags;
 pub use host_address::HostAddress;
 pub use interface::{
-    Contact, Input, LogLevel, MachineMessage, NodeMessage, NodeOrder, NodeStatus, Output, PrimaryLink,
-    SafeSlotsStatus,
+    Contact, Input, LogLevel, MachineMessage, NodeMessage, NodeStatus, Output, PrimaryLink, SafeSlotsStatus,
+    ViewAction,
 };
 pub use key_move::{KeyMove, MoveSide};
 pub use link_id::LinkId;

@@ -214,9 +214,11 @@ impl ClusterMachine {
         if self.state.take(Check::Health) {
             self.health.update(&mut self.state);
         }
-        if let Some((version, orders)) = self.announcements.next_view(&mut self.state, self.health.is_ok()) {
+        if let Some((version, view_actions)) =
+            self.announcements.next_view(&mut self.state, self.health.is_ok())
+        {
             let view = Arc::new(self.view(version));
-            self.state.tell_executor(MachineMessage::View { view, orders });
+            self.state.tell_executor(MachineMessage::View { view, view_actions });
         }
         // This follows the view, because a delayed write must not run if the node has lost the slots.
         if self.state.take(Check::Unpause) {
@@ -572,8 +574,8 @@ impl ClusterMachine {
         let effects = slots::learn(state, sender, header);
         self.carry_out(effects);
         self.election.settle_votes(&mut self.state, sender);
-        let orders = self.state.change_slots(|slots, nodes| slots.record_shown(nodes, sender, header));
-        self.state.order(orders);
+        let view_actions = self.state.change_slots(|slots, nodes| slots.record_shown(nodes, sender, header));
+        self.state.add_view_actions(view_actions);
         key_moves::record_shown(&mut self.state, sender, header);
         if self.may_take_epoch_alone() {
             epochs::resolve_collision(&mut self.state, sender, header);

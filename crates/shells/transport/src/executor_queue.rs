@@ -176,20 +176,20 @@ fn is_view(event: &BusEvent) -> bool {
 
 /// Whether the message is a view without orders.
 fn is_plain_view(event: &BusEvent) -> bool {
-    matches!(event, BusEvent::ToNode(MachineMessage::View { orders, .. }) if orders.is_empty())
+    matches!(event, BusEvent::ToNode(MachineMessage::View { view_actions, .. }) if view_actions.is_empty())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use shoal_cluster::{ClusterConfig, ClusterMachine, NodeOrder, Output};
+    use shoal_cluster::{ClusterConfig, ClusterMachine, Output, ViewAction};
     use shoal_state_machine::{Machine, Monotonic, Now, Rng};
     use std::sync::Arc;
 
     const SOON: Duration = Duration::from_secs(20);
 
     /// A view with this version.
-    fn view(version: u64, orders: Vec<NodeOrder>) -> BusEvent {
+    fn view(version: u64, view_actions: Vec<ViewAction>) -> BusEvent {
         let now = Now::new(Monotonic(1), 1);
         let mut machine = ClusterMachine::new(now, Rng::new(1), Arc::new(ClusterConfig::default()), None);
         let mut outputs = Vec::new();
@@ -200,7 +200,7 @@ mod tests {
         });
         let mut view = view.unwrap();
         Arc::make_mut(&mut view).version = version;
-        BusEvent::ToNode(MachineMessage::View { view, orders })
+        BusEvent::ToNode(MachineMessage::View { view, view_actions })
     }
 
     fn published(bytes: usize) -> BusEvent {
@@ -231,8 +231,10 @@ mod tests {
         }
         assert_eq!(versions(&queue), [3, 0, 0]);
         // Orders stay together with their view.
-        let orders = || vec![NodeOrder::BecomePrimary];
-        for event in [view(4, orders()), view(5, Vec::new()), view(6, Vec::new()), view(7, orders())] {
+        let view_actions = || vec![ViewAction::BecomePrimary];
+        for event in
+            [view(4, view_actions()), view(5, Vec::new()), view(6, Vec::new()), view(7, view_actions())]
+        {
             assert!(queue.push(event));
         }
         assert_eq!(versions(&queue), [4, 6, 7]);

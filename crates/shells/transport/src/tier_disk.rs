@@ -11,7 +11,7 @@ use mio::Waker;
 use shoal_config::Config;
 use shoal_event_loop::Log;
 use shoal_node::LogLevel;
-use shoal_store::tier::{Disk, Order, PAGE_BYTES, SegmentFile, Transfer, TransferResult};
+use shoal_store::tier::{Disk, Operation, PAGE_BYTES, SegmentFile, Transfer, TransferResult};
 use shoal_system::direct::{DirectFile, Read, Reader, SECTOR_BYTES};
 use shoal_system::page_cache;
 use shoal_system::processors::{Work, run_as};
@@ -211,9 +211,9 @@ impl SegmentFile for TierFile {
     fn queue(self: Arc<Self>, transfer: Arc<Transfer>) {
         let shared = Arc::clone(&self.disk.0);
         let job = Job { file: self, transfer };
-        match job.transfer.order {
-            Order::Read { .. } => shared.reads.push(job),
-            Order::Write(_) => shared.writes.push(WriterJob::Write(job)),
+        match job.transfer.operation {
+            Operation::Read { .. } => shared.reads.push(job),
+            Operation::Write(_) => shared.writes.push(WriterJob::Write(job)),
         }
     }
 
@@ -257,7 +257,7 @@ impl WriterJob {
     fn run(self) {
         match self {
             Self::Write(job) => {
-                let Order::Write(bytes) = &job.transfer.order else { return };
+                let Operation::Write(bytes) = &job.transfer.operation else { return };
                 let result = job.file.file().write(job.transfer.offset, bytes);
                 job.end(
                     result.map(|()| Vec::new()).map_err(|error| format!("{}: {error}", job.file.directory)),

@@ -146,7 +146,7 @@ fn wait_for_listing(storage: &Storage, pack: &Range<u64>) -> Outcome {
         }
         std::thread::sleep(LISTING_PAUSE);
     }
-    Err(ErrorKind::Target.error(format!("{storage} does not list {} yet.", pack_name(pack))))
+    Err(ErrorKind::Storage.error(format!("{storage} does not list {} yet.", pack_name(pack))))
 }
 
 fn read_singles(storage: &Storage, numbers: Range<u64>) -> Vec<(String, Outcome<Vec<u8>>)> {

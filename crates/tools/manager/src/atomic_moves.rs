@@ -108,7 +108,7 @@ pub(crate) fn carry_out(
         for (index, batch) in batches.iter().enumerate() {
             let advance = match &mut stages[index] {
                 Stage::Done => continue,
-                Stage::Running(job) => look(cluster, batch, job, context),
+                Stage::Running(job) => poll(cluster, batch, job, context),
                 Stage::Waiting if able[batch.source] && able[batch.target] => start(cluster, batch),
                 Stage::Waiting => Ok(Advance::Refused(None)),
             };
@@ -237,7 +237,7 @@ fn text(job: &Value, field: &str) -> String {
 }
 
 /// Checks the progress of a migration.
-fn look(cluster: &mut Cluster, batch: &Transfer, job: &mut Job, context: &Context) -> Outcome<Advance> {
+fn poll(cluster: &mut Cluster, batch: &Transfer, job: &mut Job, context: &Context) -> Outcome<Advance> {
     let Job { name, sign_of_life, since, reached } = job;
     let jobs = jobs_of(cluster, batch.source)?;
     let Some(job) = jobs.iter().find(|job| text(job, "name") == *name) else {

@@ -212,7 +212,7 @@ impl LinkedNode {
             match self.call(words) {
                 Err(error)
                     if error.code() == Some(ErrorCode::Loading)
-                        && deadline.allows_another_look(|| load_of(&self.node)) => {}
+                        && deadline.allows_another_check(|| load_of(&self.node)) => {}
                 outcome => return outcome.map_err(|error| self.complain(&error)),
             }
         }

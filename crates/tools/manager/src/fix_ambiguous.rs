@@ -34,7 +34,7 @@ pub(crate) enum Verdict {
 /// Decides about the owner of a slot. If the owner is ambiguous, prints the known facts and follows
 /// the rule with this name.
 pub(crate) fn judge(cluster: &mut Cluster, slot: u16, name: Option<&str>) -> Outcome<Verdict> {
-    let states = look_at(cluster, &[slot])?;
+    let states = read_states(cluster, &[slot])?;
     let Some(state) = states.first().filter(|state| state.is_ambiguous()) else { return Ok(Verdict::Clear) };
     show(state, &cluster.operator);
     let Some(rule) = rule(cluster, name)? else {
@@ -54,7 +54,7 @@ pub(crate) fn judge(cluster: &mut Cluster, slot: u16, name: Option<&str>) -> Out
 }
 
 /// Asks all primaries about slots.
-pub(crate) fn look_at(cluster: &mut Cluster, slots: &[u16]) -> Outcome<Vec<SlotState>> {
+pub(crate) fn read_states(cluster: &mut Cluster, slots: &[u16]) -> Outcome<Vec<SlotState>> {
     let mut states: Vec<_> = slots.iter().map(|&slot| SlotState { slot, parties: Vec::new() }).collect();
     for index in cluster.primaries() {
         let counts = count_keys(&mut cluster.members[index], slots)?;

@@ -66,7 +66,7 @@ pub fn run(command: &Goal, context: &Context) -> Outcome<i32> {
     let mut is_changed = false;
     let mut shown = String::new();
     loop {
-        let last = match contact.look(change, &mut is_changed) {
+        let last = match contact.poll(change, &mut is_changed) {
             Ok(status) => {
                 context.operator.record("goal", status.to_json());
                 let line = status.to_string();
@@ -153,7 +153,7 @@ impl<'a> Contact<'a> {
     }
 
     /// Sends the change unless it `is_changed` already. Returns the state of the goal.
-    fn look(&mut self, change: &GoalChange, is_changed: &mut bool) -> Result<Status, Setback> {
+    fn poll(&mut self, change: &GoalChange, is_changed: &mut bool) -> Result<Status, Setback> {
         let mut status = self.status()?;
         let nodes = self.nodes()?;
         if !*is_changed {

@@ -70,7 +70,7 @@ fn wait(members: &mut [LinkedNode], context: &Context, deadline: &Deadline) -> O
             out!(context.operator, ".");
             last_dot = Instant::now();
         }
-        let is_over = !deadline.allows_another_look(|| {
+        let is_over = !deadline.allows_another_check(|| {
             format!("the nodes to join: {}. {SLOW_GOSSIP}", laggards(&addresses, &views))
         });
         if is_over || last_complaint.elapsed() > limit {

@@ -69,10 +69,10 @@ fn wait_for(replica: &mut LinkedNode, deadline: &Deadline) -> Outcome {
     loop {
         match receives(replica) {
             Some(true) => return Ok(()),
-            Some(false) if lacks_password(replica) || !deadline.allows_another_look(subject) => {
+            Some(false) if lacks_password(replica) || !deadline.allows_another_check(subject) => {
                 abort!(Node: "[ERR] {}", fault(replica));
             }
-            None if !deadline.allows_another_look(subject) => {
+            None if !deadline.allows_another_check(subject) => {
                 abort!(Timeout: "[ERR] Node {} has not become a replica.", replica.node.address());
             }
             _ => {}

@@ -7,7 +7,7 @@ use crate::costs::{Measure, measure};
 use crate::create::{self, Create};
 use crate::drain::{self, Drain};
 use crate::error::{Outcome, fail};
-use crate::fix_ambiguous::look_at;
+use crate::fix_ambiguous::read_states;
 use crate::import::{self, Import};
 use crate::membership::{self, AddNode, DelNode, JoinProgress, Replicate};
 use crate::names::ADVICE;
@@ -121,7 +121,7 @@ pub(crate) fn make(subject: &Subject, context: &Context) -> Outcome<(Cluster, Ve
             let mut closed = findings.uncovered;
             closed.retain(|slot| open.binary_search(slot).is_err());
             let lacks_primaries = cluster.unreachable_primaries > 0;
-            repairs(look_at(&mut cluster, &open)?, look_at(&mut cluster, &closed)?, lacks_primaries)
+            repairs(read_states(&mut cluster, &open)?, read_states(&mut cluster, &closed)?, lacks_primaries)
         }
     };
     Ok((cluster, steps))

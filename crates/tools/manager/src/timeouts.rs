@@ -19,7 +19,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 const MIGRATE_TIMEOUTS_MAX: u32 = 10;
 
 /// The interval between two checks while waiting for nodes.
-const LOOK_INTERVAL: Duration = Duration::from_millis(20);
+const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The likely cause of a wait for news that travel between the nodes.
 pub(crate) const SLOW_GOSSIP: &str = "This usually takes a few seconds. If it lasts, a firewall probably blocks a bus port (port + 10000, or cluster-port).";
@@ -86,19 +86,19 @@ impl Deadline {
     }
 
     /// Sleeps until the next check. Returns false if the time limit has passed.
-    pub(crate) fn allows_another_look(&self, subject: impl FnOnce() -> String) -> bool {
+    pub(crate) fn allows_another_check(&self, subject: impl FnOnce() -> String) -> bool {
         if self.has_passed() {
             return false;
         }
         self.tell(subject);
-        std::thread::sleep(LOOK_INTERVAL);
+        std::thread::sleep(CHECK_INTERVAL);
         true
     }
 
     /// Asks until `is_done` returns true. Returns false if the time limit passes before.
     pub(crate) fn wait(&self, subject: &str, mut is_done: impl FnMut() -> Outcome<bool>) -> Outcome<bool> {
         while !is_done()? {
-            if !self.allows_another_look(|| subject.to_owned()) {
+            if !self.allows_another_check(|| subject.to_owned()) {
                 return Ok(false);
             }
         }

@@ -18,17 +18,17 @@ pub enum ErrorKind {
     Access,
     /// A server cannot be reached, or has replied with an error. Another attempt may succeed.
     Server,
-    /// A server or the target runs, but has no time for requests now.
+    /// A server or the storage runs, but has no time for requests now.
     Busy,
-    /// The target cannot be reached, or has replied with an error.
-    Target,
-    /// The target has no room.
+    /// The storage cannot be reached, or has replied with an error.
+    Storage,
+    /// The storage has no room.
     Full,
-    /// The target lacks an object.
+    /// The storage lacks an object.
     Missing,
     /// An object has wrong bytes.
     Damaged,
-    /// Another process writes to the target.
+    /// Another process writes to the storage.
     Taken,
     /// A temporary file, a thread or another resource of this machine has failed.
     Local,
@@ -65,7 +65,7 @@ impl Error {
         Self { text: reword(&self.text), ..self }
     }
 
-    /// Whether the error is about the content of the target, so that another attempt would fail too.
+    /// Whether the error is about the content of the storage, so that another attempt would fail too.
     pub fn is_loss(&self) -> bool {
         matches!(self.kind, ErrorKind::Missing | ErrorKind::Damaged)
     }

@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use tempfile::TempDir;
 
-const LOOK_TIME: Duration = Duration::from_millis(50);
+const POLL_TIME: Duration = Duration::from_millis(50);
 
 const PREFIX: &str = ".shoal-";
 /// The file that is locked while the process runs.
@@ -48,7 +48,7 @@ impl Scratch {
             // A handler cannot be taken back, so the thread stays until the process ends.
             std::thread::Builder::new().name("signals".to_owned()).spawn(move || {
                 while signal.load(Ordering::Relaxed) == 0 {
-                    std::thread::sleep(LOOK_TIME);
+                    std::thread::sleep(POLL_TIME);
                 }
                 // The process ends in any case.
                 _ = fs::remove_dir_all(path);

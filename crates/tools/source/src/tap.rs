@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 /// The silence after which a connection ends. It is the default of `repl-timeout`.
 const SILENCE_LIMIT: Duration = Duration::from_secs(60);
 /// The longest wait for the next bytes of a stream.
-pub const LOOK_TIME: Duration = Duration::from_millis(50);
+pub const POLL_TIME: Duration = Duration::from_millis(50);
 const ACKNOWLEDGE_TIME: Duration = Duration::from_millis(500);
 const BROKEN_SNAPSHOT: &str = "the connection has ended during the snapshot. The server's log has the reason. On a slow line, \
     the writes meanwhile can exceed `client-output-buffer-limit replica`";
@@ -145,7 +145,7 @@ impl Tap {
         }
     }
 
-    /// Returns the number of new bytes of the stream. It is 0 if none arrive within [`LOOK_TIME`].
+    /// Returns the number of new bytes of the stream. It is 0 if none arrive within [`POLL_TIME`].
     ///
     /// # Errors
     /// The connection has ended, or is silent for too long.
@@ -154,7 +154,7 @@ impl Tap {
         let is_first = self.times.is_none();
         let (heard_at, acknowledged_at) = self.times.get_or_insert((now, now));
         if is_first {
-            self.client.set_reply_timeout(Some(LOOK_TIME)).map_err(ClientError::from)?;
+            self.client.set_reply_timeout(Some(POLL_TIME)).map_err(ClientError::from)?;
         }
         if is_first || acknowledged_at.elapsed() >= ACKNOWLEDGE_TIME {
             // The offset 0 keeps the connection, and counts for no WAIT of Redis.

@@ -1,6 +1,6 @@
 //! Deliberate bugs in the wiring of a node. Tests show that the checks find them.
 
-use shoal_cluster::{MachineMessage, NodeOrder};
+use shoal_cluster::{MachineMessage, ViewAction};
 use shoal_node::NodeLink;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,8 +24,8 @@ impl Sabotage {
     pub fn change(self, mut message: MachineMessage) -> MachineMessage {
         match (self, &mut message) {
             (Self::PauseEndsAtOnce, MachineMessage::PauseWrites { for_ms, .. }) => *for_ms = 0,
-            (Self::KeptKeys, MachineMessage::View { orders, .. }) => {
-                orders.retain(|order| !matches!(order, NodeOrder::DropSlots { .. }));
+            (Self::KeptKeys, MachineMessage::View { view_actions, .. }) => {
+                view_actions.retain(|order| !matches!(order, ViewAction::DropSlots { .. }));
             }
             _ => {}
         }

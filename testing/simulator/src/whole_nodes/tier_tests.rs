@@ -72,7 +72,8 @@ fn a_damaged_record_must_not_be_used() {
     check_necessary(Rule::Checksum, &plan, &["damaged value", "differs", "holds"]);
 }
 
-/// The first hang lets the stream grow. In the second one, its reads end and the order to close the link arrives.
+/// The first hang lets the stream grow. In the second one, its reads end and the order to close the link
+/// arrives.
 #[test]
 fn a_command_of_the_stream_must_not_count_while_it_waits() {
     let hang = |for_us| Step::Fault { fault: Fault::Hang, nodes: vec![REPLICA], for_us };
@@ -87,7 +88,7 @@ fn a_command_of_the_stream_must_not_count_while_it_waits() {
 fn writers_must_wait_for_the_disk() {
     let mut plan = plan(Values::BeyondLimit, Step::Command(PRIMARY, "CONFIG SET maxmemory 8mb"));
     let warming = "EVAL table.foreach(redis.call('KEYS','*cold*'),function(_,k)redis.call('SET',k,redis.call('GET',k))end) 0";
-    let orders = [warming, "CONFIG SET maxmemory 1500kb"];
-    plan.episodes[0].steps.extend(orders.map(|line| (200_000, Step::Command(PRIMARY, line))));
+    let view_actions = [warming, "CONFIG SET maxmemory 1500kb"];
+    plan.episodes[0].steps.extend(view_actions.map(|line| (200_000, Step::Command(PRIMARY, line))));
     check_necessary(Rule::WritersWait, &plan, &["are evicted", "OOM"]);
 }

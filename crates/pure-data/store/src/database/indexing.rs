@@ -1,7 +1,7 @@
 //! The seam for search. A database holds its indexes without knowing them, and notes the documents that
 //! change.
 
-use crate::account::Claim;
+use crate::account::Booking;
 use crate::entry::{Entry, Value};
 use crate::removed::Removed;
 use crate::sharing::Since;
@@ -35,8 +35,8 @@ pub trait FrozenIndexes: Debug + Send {
 
     fn size_bytes(&self) -> usize;
 
-    /// Keeps the claim for its memory until it is dropped.
-    fn hold(&mut self, claim: Arc<Claim>);
+    /// Keeps the booking for its memory until it is dropped.
+    fn hold(&mut self, booking: Arc<Booking>);
 }
 
 #[derive(Debug, Default)]
@@ -62,7 +62,7 @@ struct Note {
 /// The parts of the indexes that only a snapshot still needs.
 #[derive(Debug, Default)]
 struct SnapshotCharge {
-    claim: Weak<Claim>,
+    booking: Weak<Booking>,
     bytes: usize,
     max_bytes: usize,
 }
@@ -80,8 +80,8 @@ struct OldValues {
     entries: BTreeMap<Box<[u8]>, Entry>,
     room_bytes: usize,
     /// It covers these values, and the parts of indexes that are left to the query.
-    claim: Claim,
-    claimed_bytes: usize,
+    booking: Booking,
+    booked_bytes: usize,
 }
 
 impl Indexing {
@@ -107,9 +107,13 @@ impl Indexing {
     }
 
     /// Begins to keep old values. The moment is lost if they exceed `room_bytes`, and after a flush.
-    pub fn begin_moment(&mut self, prefixes: Vec<Vec<u8>>, room_bytes: usize, claim: Claim) -> Moment {
-        let old =
-            Arc::new(Mutex::new(OldValues { entries: BTreeMap::new(), room_bytes, claim, claimed_bytes: 0 }));
+    pub fn begin_moment(&mut self, prefixes: Vec<Vec<u8>>, room_bytes: usize, booking: Booking) -> Moment {
+        let old = Arc::new(Mutex::new(OldValues {
+            entries: BTreeMap::new(),
+            room_bytes,
+            booking,
+            booked_bytes: 0,
+        }));
         self.moments.retain(|(_, other)| other.strong_count() > 0);
         self.moments.push((Prefixes::new(prefixes), Arc::downgrade(&old)));
         Moment(old)
@@ -130,18 +134,18 @@ impl Indexing {
         result
     }
 
-    pub(super) fn charge_snapshot(&mut self, frozen: &mut dyn FrozenIndexes, claim: Arc<Claim>) {
+    pub(super) fn charge_snapshot(&mut self, frozen: &mut dyn FrozenIndexes, booking: Arc<Booking>) {
         self.snapshot =
-            SnapshotCharge { claim: Arc::downgrade(&claim), bytes: 0, max_bytes: frozen.size_bytes() };
-        frozen.hold(claim);
+            SnapshotCharge { booking: Arc::downgrade(&booking), bytes: 0, max_bytes: frozen.size_bytes() };
+        frozen.hold(booking);
     }
 
     /// Counts the parts that changes of the indexes have left to a snapshot, and to the newest query.
     /// They must not cause evictions.
     fn charge(&mut self, left_bytes: usize) {
-        if let Some(claim) = self.snapshot.claim.upgrade() {
+        if let Some(booking) = self.snapshot.booking.upgrade() {
             self.snapshot.bytes = self.snapshot.max_bytes.min(self.snapshot.bytes + left_bytes);
-            claim.raise_to(self.snapshot.bytes);
+            booking.raise_to(self.snapshot.bytes);
         }
         if let Some(newest) = self.moments.iter().rev().find_map(|(_, old)| old.upgrade()) {
             lock(&newest).charge(left_bytes);
@@ -193,8 +197,8 @@ impl Moment {
 
 impl OldValues {
     fn charge(&mut self, bytes: usize) {
-        self.claimed_bytes += bytes;
-        self.claim.raise_to(self.claimed_bytes);
+        self.booked_bytes += bytes;
+        self.booking.raise_to(self.booked_bytes);
     }
 
     /// Returns false if the room is used up.

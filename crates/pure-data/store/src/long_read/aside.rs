@@ -2,7 +2,7 @@
 //! of its keys.
 
 use super::{Job, Pending, Progress};
-use crate::account::Claim;
+use crate::account::Booking;
 use crate::context::{Access, Effects, KeyContext, StoreOptions};
 use crate::database::Layout;
 use crate::entry::Entry;
@@ -28,7 +28,7 @@ struct Answer {
     output: OutputBuffer,
     error: Option<ErrorReply>,
     duration_us: u64,
-    _claim: Claim,
+    _booking: Booking,
 }
 
 #[derive(Debug)]
@@ -61,8 +61,8 @@ impl Aside {
             let account = keys.view_memory().clone();
             let (job, answer) = Job::new(move |elapsed_us| {
                 let (output, error) = moment.run(command, &request, is_resp3);
-                let claim = account.claim(output.own_bytes());
-                Answer { output, error, duration_us: elapsed_us().unwrap_or(0), _claim: claim }
+                let booking = account.book(output.own_bytes());
+                Answer { output, error, duration_us: elapsed_us().unwrap_or(0), _booking: booking }
             });
             self.answer = Some(answer);
             return Progress::Needs(job);

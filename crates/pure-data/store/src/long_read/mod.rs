@@ -129,7 +129,7 @@ impl LongRead {
     /// The old values of this read. Reads with the same view count equal shares.
     /// They are a part of [`Keyspace::view_memory`].
     pub fn view_bytes(&self) -> usize {
-        self.views.iter().map(|view| view.claimed_bytes() / Arc::strong_count(view)).sum()
+        self.views.iter().map(|view| view.booked_bytes() / Arc::strong_count(view)).sum()
     }
 
     /// The other memory of the read.

@@ -6,7 +6,7 @@
 //! entries follow. RESTORE also creates the values of modules. The access clocks of keys are left out.
 
 use super::{CHUNK_BYTES, Chunk, Encoder, Snapshot, SnapshotOptions, Stopped, Summary, stream};
-use crate::account::Claim;
+use crate::account::Booking;
 use crate::batch::Record;
 use crate::entry::{Text, Value};
 use crate::module::Module;
@@ -33,7 +33,7 @@ impl Snapshot<'_> {
             sink,
             options: self.options,
             has_blocks: self.options.aof_base && self.options.checksum,
-            buffer: self.options.memory.claim(0),
+            buffer: self.options.memory.book(0),
             summary: Summary::default(),
             stopped: false,
         };
@@ -69,7 +69,7 @@ struct Commands<'a> {
     /// Each run of whole commands follows its checksum.
     has_blocks: bool,
     /// The memory of `bytes`, if a block is long.
-    buffer: Claim,
+    buffer: Booking,
     summary: Summary,
     stopped: bool,
 }
@@ -250,7 +250,7 @@ impl Commands<'_> {
             return;
         }
         let options = self.options;
-        let _claim = options.memory.claim(grown_bytes(module.size_bytes(0)));
+        let _claim = options.memory.book(grown_bytes(module.size_bytes(0)));
         let payload = super::dump(key, Value::Module(module), &options.store);
         self.command(4).word(b"RESTORE").word(key).word(b"0").last_word(&payload);
         if options.aof_base {
@@ -323,7 +323,7 @@ impl Commands<'_> {
     /// Creates a stream without its entries, and with the pending entries that `has_pending` chooses.
     fn frame(&mut self, key: &[u8], stream: &Stream, has_pending: &dyn Fn(StreamId) -> bool) {
         let options = self.options;
-        let _claim = options.memory.claim(grown_bytes(stream::frame_max_bytes(stream)));
+        let _claim = options.memory.book(grown_bytes(stream::frame_max_bytes(stream)));
         // Redis 7.0 loads the file too. It skips the second payload, which adds the active times.
         let mut consumers = stream.groups().flat_map(|(_, group)| group.consumers());
         let versions: &[u16] = if options.store.rdb_version < VERSION {

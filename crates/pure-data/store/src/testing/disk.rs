@@ -1,6 +1,6 @@
 //! A disk for the disk tier whose files are in memory. The test decides when transfers end, and what fails.
 
-use crate::tier::{Disk, Order, PAGE_BYTES, SegmentFile, Transfer, TransferResult};
+use crate::tier::{Disk, Operation, PAGE_BYTES, SegmentFile, Transfer, TransferResult};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// The value with which a thread unwinds where a real server would end.
@@ -160,9 +160,9 @@ impl TestFile {
 
     fn carry_out(&self, transfer: &Transfer) {
         let offset = transfer.offset;
-        let result = match &transfer.order {
-            Order::Read { length } => self.read(offset, *length),
-            Order::Write(bytes) => self.run(|state| state.write(self.number, offset as usize, bytes)),
+        let result = match &transfer.operation {
+            Operation::Read { length } => self.read(offset, *length),
+            Operation::Write(bytes) => self.run(|state| state.write(self.number, offset as usize, bytes)),
         };
         transfer.result.get_or_init(|| result);
     }

@@ -44,19 +44,19 @@ pub trait SegmentFile: Debug + Send + Sync {
 /// A read or a write in the background.
 pub struct Transfer {
     pub offset: u64,
-    pub order: Order,
+    pub operation: Operation,
     /// The shell sets it when the transfer has ended.
     pub result: OnceLock<TransferResult>,
 }
 
-pub enum Order {
+pub enum Operation {
     Read { length: usize },
     Write(Arc<Vec<u8>>),
 }
 
 impl Transfer {
-    pub fn new(offset: u64, order: Order) -> Arc<Self> {
-        Arc::new(Self { offset, order, result: OnceLock::new() })
+    pub fn new(offset: u64, operation: Operation) -> Arc<Self> {
+        Arc::new(Self { offset, operation, result: OnceLock::new() })
     }
 
     pub fn has_ended(&self) -> bool {
@@ -64,9 +64,9 @@ impl Transfer {
     }
 
     pub fn length(&self) -> usize {
-        match &self.order {
-            Order::Read { length } => *length,
-            Order::Write(bytes) => bytes.len(),
+        match &self.operation {
+            Operation::Read { length } => *length,
+            Operation::Write(bytes) => bytes.len(),
         }
     }
 

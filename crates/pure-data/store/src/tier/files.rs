@@ -1,6 +1,6 @@
 //! The segments of a keyspace, the writes to them, and the room that they may take.
 
-use super::disk::{Disk, Order, Transfer};
+use super::disk::{Disk, Operation, Transfer};
 use super::record::{Extent, Owner};
 use super::segment::{Books, Counter, Segment};
 use super::{SIZE_MIN_BYTES, Settings};
@@ -215,8 +215,8 @@ impl Files {
     /// An error lasts until all blocks are written, and a file can be created.
     fn repeat_writes(&mut self) {
         for (segment, write) in self.writes.iter_mut().filter(|(_, write)| write.has_ended()) {
-            if let (Order::Write(bytes), Some(Err(_))) = (&write.order, write.result.get()) {
-                *write = segment.queue(write.offset, Order::Write(Arc::clone(bytes)));
+            if let (Operation::Write(bytes), Some(Err(_))) = (&write.operation, write.result.get()) {
+                *write = segment.queue(write.offset, Operation::Write(Arc::clone(bytes)));
             }
         }
         self.disk.submit();

@@ -19,7 +19,7 @@ mod scan;
 mod segment;
 mod writer;
 
-pub use disk::{Disk, Order, PAGE_BYTES, SegmentFile, Transfer, TransferResult};
+pub use disk::{Disk, Operation, PAGE_BYTES, SegmentFile, Transfer, TransferResult};
 pub use reads::Demand;
 pub(crate) use reads::ParallelReads;
 pub(crate) use record::Extent;

@@ -7,7 +7,7 @@
 //! ```
 
 use super::Rule;
-use super::disk::{Order, PAGE_BYTES, SegmentFile, Transfer, TransferResult};
+use super::disk::{Operation, PAGE_BYTES, SegmentFile, Transfer, TransferResult};
 use super::record::{Extent, Owner, Record};
 use crate::entry::{Entry, Flat};
 use shoal_compression::Dictionary;
@@ -181,7 +181,7 @@ impl Segment {
         if Rule::WriteFirst.applies() {
             contents.unwritten.push((offset, Arc::clone(&bytes)));
         }
-        Some(self.queue(offset.into(), Order::Write(bytes)))
+        Some(self.queue(offset.into(), Operation::Write(bytes)))
     }
 
     /// Frees a block whose write has succeeded.
@@ -190,20 +190,20 @@ impl Segment {
         self.contents_mut().unwritten.retain(|(offset, _)| u64::from(*offset) != write.offset);
     }
 
-    pub(super) fn queue(&self, offset: u64, order: Order) -> Arc<Transfer> {
-        let transfer = Transfer::new(offset, order);
+    pub(super) fn queue(&self, offset: u64, operation: Operation) -> Arc<Transfer> {
+        let transfer = Transfer::new(offset, operation);
         Arc::clone(&self.file).queue(Arc::clone(&transfer));
         transfer
     }
 
     /// Queues a read. It has ended at once if the bytes are still in memory.
     pub(super) fn begin_read(&self, extent: Extent) -> Arc<Transfer> {
-        let order = Order::Read { length: extent.length as usize };
+        let operation = Operation::Read { length: extent.length as usize };
         match self.read_unwritten(extent) {
             Some(bytes) => {
-                Arc::new(Transfer { offset: extent.offset.into(), order, result: Ok(bytes).into() })
+                Arc::new(Transfer { offset: extent.offset.into(), operation, result: Ok(bytes).into() })
             }
-            None => self.queue(extent.offset.into(), order),
+            None => self.queue(extent.offset.into(), operation),
         }
     }
 

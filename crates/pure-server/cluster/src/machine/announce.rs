@@ -18,7 +18,7 @@ use crate::messages::{Body, Header};
 use crate::nodes_conf::NodesConf;
 use crate::tables::OpenSlots;
 use crate::view::NodeKey;
-use crate::{ClusterConfig, HostAddress, LogLevel, NodeFlags, NodeId, NodeOrder, Output, SlotSet, wire};
+use crate::{ClusterConfig, HostAddress, LogLevel, NodeFlags, NodeId, Output, SlotSet, ViewAction, wire};
 use shoal_state_machine::Monotonic;
 use std::sync::Arc;
 
@@ -126,7 +126,7 @@ impl Announcements {
         self.views.is_applied(self.views.fence())
     }
 
-    pub fn next_view(&mut self, state: &mut State, is_ok: bool) -> Option<(u64, Vec<NodeOrder>)> {
+    pub fn next_view(&mut self, state: &mut State, is_ok: bool) -> Option<(u64, Vec<ViewAction>)> {
         self.views.next(state, is_ok)
     }
 

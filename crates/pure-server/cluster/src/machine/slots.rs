@@ -170,8 +170,8 @@ pub(super) fn check_loaded(state: &mut State, slots_with_keys: &SlotSet) {
 /// Deletes the keys of moved slots that no replica can win any more.
 /// Returns the messages that end the wait for the others.
 pub(super) fn review_retained_keys(state: &mut State) -> Vec<Effect> {
-    let (orders, inquiry) = state.change_slots(|slots, nodes| slots.review_keys(nodes));
-    state.order(orders);
+    let (view_actions, inquiry) = state.change_slots(|slots, nodes| slots.review_keys(nodes));
+    state.add_view_actions(view_actions);
     let mut effects: Vec<Effect> = inquiry.replicas.into_iter().map(Effect::Ping).collect();
     let owners: BTreeSet<NodeKey> =
         inquiry.slots.iter().filter_map(|slot| state.slots().owner(slot)).collect();
@@ -379,6 +379,6 @@ fn primary_of_shard(state: &State, key: NodeKey) -> Option<NodeKey> {
 }
 
 fn release_keys(state: &mut State, lost: &SlotSet) {
-    let orders = state.change_slots(|slots, nodes| slots.release_keys(nodes, lost));
-    state.order(orders);
+    let view_actions = state.change_slots(|slots, nodes| slots.release_keys(nodes, lost));
+    state.add_view_actions(view_actions);
 }

@@ -7,7 +7,7 @@ use crate::nodes_conf::NodesConf;
 use crate::tables::{Node, NodeTable, SlotTable};
 use crate::view::NodeKey;
 use crate::{
-    ClusterConfig, LinkId, LogLevel, MachineMessage, NodeId, NodeOrder, Output, SafeSlotsStatus, SlotSet,
+    ClusterConfig, LinkId, LogLevel, MachineMessage, NodeId, Output, SafeSlotsStatus, SlotSet, ViewAction,
 };
 use shoal_state_machine::{Monotonic, Now, Rng, Timers};
 use std::sync::Arc;
@@ -43,8 +43,8 @@ struct Epochs {
 #[derive(Debug, Default)]
 struct Outputs {
     ready: Vec<Output>,
-    /// The orders that accompany the next view.
-    orders: Vec<NodeOrder>,
+    /// The actions that accompany the next view.
+    view_actions: Vec<ViewAction>,
     /// The actions of the current input.
     actions: Vec<Action>,
     /// One bit per pending [`Check`].
@@ -351,12 +351,12 @@ impl State {
         outputs.append(&mut self.outputs.ready);
     }
 
-    pub fn order(&mut self, orders: impl IntoIterator<Item = NodeOrder>) {
-        self.outputs.orders.extend(orders);
+    pub fn add_view_actions(&mut self, view_actions: impl IntoIterator<Item = ViewAction>) {
+        self.outputs.view_actions.extend(view_actions);
     }
 
-    pub fn take_orders(&mut self) -> Vec<NodeOrder> {
-        std::mem::take(&mut self.outputs.orders)
+    pub fn take_view_actions(&mut self) -> Vec<ViewAction> {
+        std::mem::take(&mut self.outputs.view_actions)
     }
 
     /// Records a change of the contents of nodes.conf and of views.

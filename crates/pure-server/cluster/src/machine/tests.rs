@@ -14,7 +14,7 @@ use super::fixture::*;
 use super::*;
 use crate::command::{NodeName, SetSlotAction};
 use crate::messages::{Gossip, MESSAGE_TYPE_NAMES};
-use crate::{ClusterCommand, CommandReply, FailoverKind, NodeOrder, PrimaryLink, ResetKind, SlotSet};
+use crate::{ClusterCommand, CommandReply, FailoverKind, PrimaryLink, ResetKind, SlotSet, ViewAction};
 
 /// One state machine, with the test in the role of the other nodes and the executor.
 struct Bench {
@@ -235,8 +235,8 @@ impl Outputs {
         pick!(self.all, Output::ToNode(message) => message)
     }
 
-    fn orders(&self) -> Vec<NodeOrder> {
-        pick!(self.told(), MachineMessage::View { orders, .. } => orders.clone()).concat()
+    fn view_actions(&self) -> Vec<ViewAction> {
+        pick!(self.told(), MachineMessage::View { view_actions, .. } => view_actions.clone()).concat()
     }
 
     fn view(&self) -> Arc<ClusterView> {
@@ -375,7 +375,10 @@ fn a_demoted_primary_informs_its_executor_first() {
     let mut bench = Bench::new(0);
     bench.applies = false;
     let outputs = bench.pong(Header { primary: None, config_epoch: 7, ..in_epoch(3, 7) });
-    assert_eq!(outputs.orders(), [NodeOrder::Follow { primary: id(3), host: "10.0.0.3".into(), port: 6379 }]);
+    assert_eq!(
+        outputs.view_actions(),
+        [ViewAction::Follow { primary: id(3), host: "10.0.0.3".into(), port: 6379 }]
+    );
     // Messages show the old role until the executor has confirmed the new one.
     assert_eq!(bench.ping(header(1)).first().header.primary, None);
     bench.tell(NodeMessage::Applied { version: outputs.view().version });
@@ -398,7 +401,7 @@ fn a_late_message_does_not_hide_the_successor() {
 fn a_lost_slot_is_dropped_and_old_claims_are_answered() {
     let mut bench = Bench::new(0);
     let outputs = bench.pong(Header { config_epoch: 9, slots: with(1, 0).into(), ..in_epoch(1, 9) });
-    assert_eq!(outputs.orders(), [NodeOrder::HideSlots { slots: only(0) }]);
+    assert_eq!(outputs.view_actions(), [ViewAction::HideSlots { slots: only(0) }]);
     // Node 2 still claims slot 0, with an older epoch.
     let outputs = bench.pong(Header { slots: with(2, 0).into(), ..header(2) });
     assert_eq!((outputs.sent(), outputs.updates(0)), (vec![("update", 2)], vec![(id(1), 9, true)]));
@@ -419,10 +422,10 @@ fn writes_resume_only_after_the_executor_knows_the_new_owner() {
     primary.pause();
     // The replica has won, and claims the slots of this node as a primary.
     let outputs = primary.pong(Header { sender: id(3), config_epoch: 9, ..in_epoch(0, 9) });
-    let [MachineMessage::View { orders, .. }, MachineMessage::Unpause] = outputs.told()[..] else {
+    let [MachineMessage::View { view_actions, .. }, MachineMessage::Unpause] = outputs.told()[..] else {
         panic!("{outputs:?}")
     };
-    assert!(matches!(orders[..], [NodeOrder::Follow { .. }]));
+    assert!(matches!(view_actions[..], [ViewAction::Follow { .. }]));
 }
 
 #[test]

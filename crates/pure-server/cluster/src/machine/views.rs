@@ -1,10 +1,10 @@
-//! Views for the executor, with their orders.
+//! Views for the executor, with their actions.
 
 use super::effects::{Check, Timer};
 use super::state::State;
 use crate::tables::{Capability, Node};
 use crate::view::{NodeFacts, NodeKey, ViewRole};
-use crate::{HostAddress, NodeFlags, NodeId, NodeOrder, SlotSet};
+use crate::{HostAddress, NodeFlags, NodeId, SlotSet, ViewAction};
 use shoal_state_machine::Monotonic;
 use std::sync::Arc;
 
@@ -41,20 +41,20 @@ struct Standing {
 }
 
 impl Views {
-    /// Returns the version and the orders of the next view, if something has changed or if the last view is
+    /// Returns the version and the actions of the next view, if something has changed or if the last view is
     /// old.
-    pub fn next(&mut self, state: &mut State, is_ok: bool) -> Option<(u64, Vec<NodeOrder>)> {
+    pub fn next(&mut self, state: &mut State, is_ok: bool) -> Option<(u64, Vec<ViewAction>)> {
         let interval_ms = (state.config().stuck_after_ms() / 2).min(MAX_VIEW_INTERVAL_MS);
         // The next opportunity is the next cron, which would be too late after the interval.
         let is_old =
             self.published_at.is_none_or(|at| state.ms_since(at) + super::CRON_INTERVAL_MS > interval_ms);
         let is_dirty = state.take(Check::View);
-        let orders = state.take_orders();
-        if !is_dirty && orders.is_empty() && !is_old {
+        let view_actions = state.take_view_actions();
+        if !is_dirty && view_actions.is_empty() && !is_old {
             return None;
         }
         let standing = Standing { role: role(state), slots: state.me().slots().clone() };
-        if !is_old && orders.is_empty() && self.may_view_wait(state, &standing, is_ok) {
+        if !is_old && view_actions.is_empty() && self.may_view_wait(state, &standing, is_ok) {
             state.request(Check::View);
             return None;
         }
@@ -65,7 +65,7 @@ impl Views {
             self.fence = self.version;
             self.standing = Some(standing);
         }
-        Some((self.version, self.role_order(state).into_iter().chain(orders).collect()))
+        Some((self.version, self.role_action(state).into_iter().chain(view_actions).collect()))
     }
 
     /// Records that the executor has put a view into force.
@@ -103,10 +103,10 @@ impl Views {
 
     /// Returns the order that gives the executor the role in the tables.
     /// It compares the tables with the last order, so it cannot miss a change of role or address.
-    fn role_order(&mut self, state: &State) -> Option<NodeOrder> {
+    fn role_action(&mut self, state: &State) -> Option<ViewAction> {
         let me = state.me();
         if me.is_primary() || state.provisional_primary() == Some(state.myself()) {
-            return self.followed.take().map(|_| NodeOrder::BecomePrimary);
+            return self.followed.take().map(|_| ViewAction::BecomePrimary);
         }
         let primary = state.provisional_primary().or(me.primary).and_then(|key| state.node(key))?;
         let host = if state.exclusion().is_some() { HostAddress::unknown() } else { primary.host.clone() };
@@ -116,7 +116,7 @@ impl Views {
         }
         let (primary, host, port) = wanted.clone();
         self.followed = Some(wanted);
-        Some(NodeOrder::Follow { primary, host, port })
+        Some(ViewAction::Follow { primary, host, port })
     }
 }
 

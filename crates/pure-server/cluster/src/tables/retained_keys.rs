@@ -12,7 +12,7 @@
 
 use super::{Node, NodeTable};
 use crate::view::NodeKey;
-use crate::{LinkId, NodeOrder, SlotSet};
+use crate::{LinkId, SlotSet, ViewAction};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -54,14 +54,14 @@ impl RetainedKeys {
         }
     }
 
-    /// Adds the `lost` slots, and keeps only those that `stays` selects. Returns the orders to hide the keys
+    /// Adds the `lost` slots, and keeps only those that `stays` selects. Returns the actions to hide the keys
     /// of the new slots, and to delete the keys that no replica can need any more.
     pub fn update(
         &mut self,
         nodes: &NodeTable,
         lost: &SlotSet,
         stays: impl Fn(&u16) -> bool,
-    ) -> Vec<NodeOrder> {
+    ) -> Vec<ViewAction> {
         if !lost.is_empty() {
             self.told_voters.clear();
             self.aware_voters.clear();
@@ -75,8 +75,8 @@ impl RetainedKeys {
         }
         let kept = lost.minus(&due);
         assert!(nodes.me().slots().is_disjoint(&kept.union(&due)), "the keys of an own slot are given up");
-        let hide = (!kept.is_empty()).then(|| NodeOrder::HideSlots { slots: kept.ranges() });
-        let drop = (!due.is_empty()).then(|| NodeOrder::DropSlots { slots: due.ranges() });
+        let hide = (!kept.is_empty()).then(|| ViewAction::HideSlots { slots: kept.ranges() });
+        let drop = (!due.is_empty()).then(|| ViewAction::DropSlots { slots: due.ranges() });
         hide.into_iter().chain(drop).collect()
     }
 

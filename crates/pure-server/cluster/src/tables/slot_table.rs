@@ -13,7 +13,7 @@ use super::{Node, NodeTable};
 use crate::messages::Header;
 use crate::nodes_conf::NodesConf;
 use crate::view::{NodeKey, SlotOwners};
-use crate::{LinkId, NodeOrder, SlotSet};
+use crate::{LinkId, SlotSet, ViewAction};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -385,8 +385,9 @@ impl SlotTable {
         learned
     }
 
-    /// Handles slots that now belong to other nodes. Returns the orders for their keys. See [`RetainedKeys`].
-    pub fn release_keys(&mut self, nodes: &NodeTable, lost: &SlotSet) -> Vec<NodeOrder> {
+    /// Handles slots that now belong to other nodes. Returns the actions for their keys. See
+    /// [`RetainedKeys`].
+    pub fn release_keys(&mut self, nodes: &NodeTable, lost: &SlotSet) -> Vec<ViewAction> {
         self.mark_stale(nodes, lost);
         // If a slot comes back, the executor deletes its old keys at once.
         // If this node is a replica now, its keys are those of its primary.
@@ -399,7 +400,7 @@ impl SlotTable {
 
     /// Records which slots this node has according to one of its replicas.
     /// Returns the order for keys that need not stay.
-    pub fn record_shown(&mut self, nodes: &NodeTable, sender: NodeKey, header: &Header) -> Vec<NodeOrder> {
+    pub fn record_shown(&mut self, nodes: &NodeTable, sender: NodeKey, header: &Header) -> Vec<ViewAction> {
         if self.retained_keys.is_empty() || header.primary != Some(nodes.me().id) {
             return Vec::new();
         }
@@ -413,12 +414,12 @@ impl SlotTable {
     }
 
     /// Returns the order for keys that need not stay, and the messages that end the wait for the others.
-    pub fn review_keys(&mut self, nodes: &NodeTable) -> (Vec<NodeOrder>, Inquiry) {
+    pub fn review_keys(&mut self, nodes: &NodeTable) -> (Vec<ViewAction>, Inquiry) {
         if self.retained_keys.is_empty() {
             return Default::default();
         }
-        let orders = self.release_keys(nodes, &SlotSet::empty());
-        (orders, self.retained_keys.inquire(nodes))
+        let view_actions = self.release_keys(nodes, &SlotSet::empty());
+        (view_actions, self.retained_keys.inquire(nodes))
     }
 
     /// Whether a node gets a slot that it claims with `epoch`.
@@ -611,7 +612,7 @@ mod tests {
         assert_eq!(learned, Learned { won: 1, taken_from_shard: 1, lost: vec![0], has_given_up: false });
         assert_eq!(
             slots.release_keys(&nodes, &set(&[0])),
-            [NodeOrder::DropSlots { slots: set(&[0]).ranges() }]
+            [ViewAction::DropSlots { slots: set(&[0]).ranges() }]
         );
         assert_eq!(slots.stale_keys(&nodes), set(&[0]));
         slots.give(&mut nodes, 0, me);

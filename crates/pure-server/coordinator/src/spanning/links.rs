@@ -12,7 +12,7 @@ use shoal_protocol::{ErrorCode, OutputBuffer, block_bytes};
 use shoal_server_core::{ClientCore, ClientKind, Close, Handle, Identity, LINK_NAME};
 use shoal_spanning::{Message, Peer, SpanId, Verb};
 use shoal_state_machine::Monotonic;
-use shoal_store::account::Claim;
+use shoal_store::account::Booking;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// The maximum number of unused connections to a node.
@@ -61,7 +61,7 @@ struct Link {
     owners: BTreeMap<Owner, VecDeque<Vec<u8>>>,
     usage: Usage,
     /// Large replies are not data, so they must cause no eviction.
-    memory: Claim,
+    memory: Booking,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -176,7 +176,7 @@ impl Links {
             scanner: ReplyScanner::default(),
             owners: BTreeMap::new(),
             usage,
-            memory: below.keys().view_memory().claim(0),
+            memory: below.keys().view_memory().book(0),
         };
         let config = below.config();
         if link.is_own {
@@ -394,7 +394,7 @@ impl Link {
     /// Ends the claim after the last reply has left.
     fn review_memory(&mut self) {
         if !self.memory.is_empty() && self.input.is_empty() && self.owners.values().all(VecDeque::is_empty) {
-            self.memory = self.memory.account().claim(0);
+            self.memory = self.memory.account().book(0);
         }
     }
 

@@ -46,7 +46,7 @@ impl Peers {
         self.version += 1;
         view.version = self.version;
         view.published_at = self.fixture.host.clock.monotonic;
-        let message = MachineMessage::View { view: Arc::new(view), orders: Vec::new() };
+        let message = MachineMessage::View { view: Arc::new(view), view_actions: Vec::new() };
         self.fixture.node.cluster_message(self.fixture.host.clock, &mut self.fixture.host, message);
     }
 
@@ -169,7 +169,7 @@ fn a_node_that_knows_no_shard_does_not_blame_a_connection() {
     ]);
     let mut view = cluster_view(1, SlotOwners::none());
     view.published_at = fixture.host.clock.monotonic;
-    let message = MachineMessage::View { view: Arc::new(view), orders: Vec::new() };
+    let message = MachineMessage::View { view: Arc::new(view), view_actions: Vec::new() };
     fixture.node.cluster_message(fixture.host.clock, &mut fixture.host, message);
     fixture.check("CLIENT CAPA errors", "+OK");
     fixture.check(

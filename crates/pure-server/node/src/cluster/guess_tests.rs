@@ -105,7 +105,7 @@ fn primary(myself: u32, directives: &[(&str, &str)]) -> Fixture {
     let mut view = cluster_view(2, owners);
     view.myself = NodeKey(myself);
     view.published_at = fixture.host.clock.monotonic;
-    let message = MachineMessage::View { view: Arc::new(view), orders: Vec::new() };
+    let message = MachineMessage::View { view: Arc::new(view), view_actions: Vec::new() };
     fixture.node.cluster_message(fixture.host.clock, &mut fixture.host, message);
     fixture
 }

@@ -2,7 +2,7 @@
 //! orders. Outside a cluster it only remembers the targets of MIGRATE, and the imports of a primary or a
 //! file.
 //!
-//! The state machine runs on the thread of the bus. It sends a [`ClusterView`] together with [`NodeOrder`]s,
+//! The state machine runs on the thread of the bus. It sends a [`ClusterView`] together with [`ViewAction`]s,
 //! such as to follow a primary or to drop the keys of lost slots. `apply_view` shows the view to each part,
 //! runs the orders, and confirms with [`NodeMessage::Applied`]. Orders wait while a dataset is being loaded.
 //! In the other direction, [`ClusterState::report`] sends the status of replication, which elections need.
@@ -49,7 +49,7 @@ use shoal_cluster::interface::STATUS_INTERVAL_MS;
 use shoal_cluster::view::ViewRole;
 use shoal_cluster::{
     ClusterCommand, ClusterConfig, ClusterView, CommandResult, KeyMove, MachineMessage, NodeMessage,
-    NodeOrder, NodeStatus, SlotRanges, SlotSet,
+    NodeStatus, SlotRanges, SlotSet, ViewAction,
 };
 use shoal_config::Config;
 use shoal_coordinator::Forwarding;
@@ -99,7 +99,7 @@ pub(crate) struct ClusterState {
     /// The replication offset at which the cluster state machine wants the next report.
     report_at_offset: Option<u64>,
     /// Orders that arrived while the dataset was being loaded.
-    orders_after_load: Vec<NodeOrder>,
+    orders_after_load: Vec<ViewAction>,
     /// `DEBUG DROP-CLUSTER-PACKET-FILTER`.
     drop_packet_filter: Option<i32>,
     /// The recent changes of the cluster, for `CLUSTER EVENTS`.
@@ -177,8 +177,8 @@ impl ClusterState {
         message: MachineMessage,
     ) {
         match message {
-            MachineMessage::View { view, orders } => {
-                self.apply_view(below, persistence, replication, view, orders);
+            MachineMessage::View { view, view_actions } => {
+                self.apply_view(below, persistence, replication, view, view_actions);
             }
             MachineMessage::PauseWrites { ticket, for_ms } => {
                 self.failover_pause.request(below, ticket, for_ms);
@@ -383,7 +383,7 @@ impl ClusterState {
         persistence: &mut Persistence,
         replication: &mut Replication,
         view: Arc<ClusterView>,
-        orders: Vec<NodeOrder>,
+        view_actions: Vec<ViewAction>,
     ) {
         self.taken_slots.protect_from_view(below, persistence, &mut self.migrations, &view);
         self.count_slots(below.config());
@@ -401,7 +401,7 @@ impl ClusterState {
         replication.review_releases(below);
         self.migrations.finish_drops_of_own_slots(below, &view);
         redirect_blocked(below, &view);
-        self.orders_after_load.extend(orders);
+        self.orders_after_load.extend(view_actions);
         self.resume_orders(below, persistence, replication);
         // A provisional primary is elected before it has slots.
         let is_new_lead = |leading: &&Leading| view.role == ViewRole::Primary && !leading.has_passed_slots();
@@ -432,11 +432,11 @@ impl ClusterState {
         }
         for order in std::mem::take(&mut self.orders_after_load) {
             match order {
-                NodeOrder::Follow { primary, host: address, port } => {
+                ViewAction::Follow { primary, host: address, port } => {
                     replication.follow(below, primary, &address, port);
                     self.migrations.imports.forget_drops(below);
                 }
-                NodeOrder::BecomePrimary => {
+                ViewAction::BecomePrimary => {
                     replication.unset_primary(below, Reason::Cluster);
                     // A candidate decides after its election.
                     if !below.is_replica() {
@@ -450,15 +450,15 @@ impl ClusterState {
                         self.migrations.imports.drop_keys_of_others(below);
                     }
                 }
-                NodeOrder::HideSlots { slots } => {
+                ViewAction::HideSlots { slots } => {
                     self.taken_slots.protect(below, persistence, &mut self.migrations, &slots);
                     self.migrations.imports.keep_hidden(below, &slots);
                 }
-                NodeOrder::DropSlots { slots } => {
+                ViewAction::DropSlots { slots } => {
                     self.taken_slots.protect(below, persistence, &mut self.migrations, &slots);
                     self.migrations.imports.drop_slots(below, &slots);
                 }
-                NodeOrder::DropAllKeys => match self.leaving_permit.take() {
+                ViewAction::DropAllKeys => match self.leaving_permit.take() {
                     Some(permit) => leaving::drop_all_keys(below, persistence, permit),
                     None => below.warn("This node has left its shard, but keeps its keys."),
                 },
@@ -552,7 +552,7 @@ mod tests {
                 node.flags = flags;
                 node.primary = Some(view.myself);
             }
-            let message = MachineMessage::View { view: Arc::new(view), orders: Vec::new() };
+            let message = MachineMessage::View { view: Arc::new(view), view_actions: Vec::new() };
             fixture.node.cluster_message(fixture.host.clock, &mut fixture.host, message);
             for count in 1..=wanted {
                 let replica = fixture.connect();

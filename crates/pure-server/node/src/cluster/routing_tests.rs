@@ -37,7 +37,7 @@ fn node_configured(view: ClusterView, directives: &[(&str, &str)]) -> Fixture {
 
 fn show(fixture: &mut Fixture, mut view: ClusterView) {
     view.published_at = fixture.host.clock.monotonic;
-    let message = MachineMessage::View { view: Arc::new(view), orders: Vec::new() };
+    let message = MachineMessage::View { view: Arc::new(view), view_actions: Vec::new() };
     fixture.node.cluster_message(fixture.host.clock, &mut fixture.host, message);
 }
 
@@ -354,7 +354,7 @@ fn the_newest_view_counts_after_a_long_command() {
     fixture.advance_ms(60_000);
     fixture.check("GET {a}1", DOWN);
     let newest = ClusterView { published_at: fixture.host.clock.monotonic, ..view() };
-    let message = MachineMessage::View { view: Arc::new(newest), orders: Vec::new() };
+    let message = MachineMessage::View { view: Arc::new(newest), view_actions: Vec::new() };
     fixture.host.cluster_answers.push_back(message);
     let client = fixture.connect();
     fixture.node.requests_begin(fixture.host.clock, &mut fixture.host, client);

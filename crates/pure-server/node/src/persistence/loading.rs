@@ -291,13 +291,13 @@ mod tests {
     fn orders_of_the_cluster_wait_for_the_data() {
         use crate::testing::cluster_view;
         use shoal_cluster::view::SlotOwners;
-        use shoal_cluster::{MachineMessage, NodeMessage, NodeOrder};
+        use shoal_cluster::{MachineMessage, NodeMessage, ViewAction};
         let mut fixture = Fixture::with_configuration(&[("cluster-enabled", "yes")]);
         let image = image();
         fixture.node.begin_startup_load(fixture.host.clock, image.len() as u64);
         let view = std::sync::Arc::new(cluster_view(2, SlotOwners::none()));
         fixture.node.cluster.allow_leaving(shoal_replication::Permit::given_up("CLUSTER RESET"));
-        let orders = vec![NodeOrder::DropAllKeys];
+        let orders = vec![ViewAction::DropAllKeys];
         let message = MachineMessage::View { view, orders };
         fixture.node.cluster_message(fixture.host.clock, &mut fixture.host, message);
         assert_eq!(fixture.node.feed_startup_load(&image), Ok(true));

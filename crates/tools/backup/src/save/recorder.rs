@@ -213,7 +213,7 @@ impl Recorder {
         }
         self.notices.set("survey", survey.as_ref().err());
         let pause = backlog.is_full.then(|| {
-            ErrorKind::Target.error("Too many batches wait for the storage location, so the streams pause.")
+            ErrorKind::Storage.error("Too many batches wait for the storage location, so the streams pause.")
         });
         self.notices.set("spool", pause.as_ref());
         if backlog.is_full {
@@ -361,7 +361,7 @@ impl Recorder {
                 return Ok(None);
             }
             if backlog.objects > 0 {
-                fail!(Target: "The storage location has not taken the last {} batches.", backlog.objects);
+                fail!(Storage: "The storage location has not taken the last {} batches.", backlog.objects);
             }
             // A follower was told to stop, so it leaves the slow jobs to the next process.
             if !self.settings.rules.follows || !self.jobs.is_empty() {

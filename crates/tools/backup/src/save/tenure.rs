@@ -123,7 +123,7 @@ impl Gate {
             return Ok(());
         }
         Err(lock(&self.fault).clone().unwrap_or_else(|| {
-            ErrorKind::Target.error("The lease of the storage location is not renewed yet.")
+            ErrorKind::Storage.error("The lease of the storage location is not renewed yet.")
         }))
     }
 }

@@ -156,7 +156,7 @@ impl Worker {
                 let written = self.gate.check().and_then(|()| self.storage.write(&name, &object));
                 // A request that has failed may still arrive.
                 self.gate.is_writing.store(
-                    written.as_ref().is_err_and(|error| error.kind == ErrorKind::Target),
+                    written.as_ref().is_err_and(|error| error.kind == ErrorKind::Storage),
                     Ordering::SeqCst,
                 );
                 written

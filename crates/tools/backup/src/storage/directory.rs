@@ -152,7 +152,7 @@ fn failure(error: io::Error) -> Error {
     let kind = match error.kind() {
         io::ErrorKind::NotFound => ErrorKind::Missing,
         io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => ErrorKind::Full,
-        _ => ErrorKind::Target,
+        _ => ErrorKind::Storage,
     };
     let advice = match error.kind() {
         io::ErrorKind::PermissionDenied => {

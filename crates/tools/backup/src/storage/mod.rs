@@ -175,7 +175,7 @@ impl Storage {
         let subject = if name.is_empty() { self.to_string() } else { format!("{self}/{name}") };
         match error.kind {
             // A directory that is not mounted says nothing about its parts.
-            ErrorKind::Missing if name.is_empty() => ErrorKind::Target.error(format!("{self} is missing.")),
+            ErrorKind::Missing if name.is_empty() => ErrorKind::Storage.error(format!("{self} is missing.")),
             ErrorKind::Missing => self.missing(name),
             ErrorKind::Taken => self.taken(),
             _ => error.reworded(|reason| {

@@ -105,7 +105,7 @@ impl<'a, 'b> Restoration<'a, 'b> {
     }
 
     /// Notices if no key can exist or be forbidden. It must precede the first snapshot.
-    pub fn look_for_keys(&mut self) {
+    pub fn check_existing_keys(&mut self) {
         let allows_all = |member: &mut LinkedNode| match member.call(&[b"EXISTS", UNUSUAL_KEY]) {
             Err(CallError::Refused(text)) => ErrorCode::of(text) == ErrorCode::Moved,
             reply => reply.is_ok(),

@@ -109,7 +109,7 @@ pub struct Destination {
     /// The fates of existing keys, and of other libraries and search definitions with the same names.
     existing: (Existing, Existing),
     is_partial: bool,
-    has_looked: bool,
+    has_forecast: bool,
     may_evict: MayEvict,
     /// The search definitions, as far as they are known before the keys.
     definitions: Definitions,
@@ -148,7 +148,7 @@ impl Destination {
             locate: None,
             existing: (existing, existing),
             is_partial,
-            has_looked: false,
+            has_forecast: false,
             may_evict: MayEvict::None,
             definitions: Definitions::default(),
         })
@@ -167,20 +167,20 @@ impl Destination {
     ///
     /// # Errors
     /// The snapshots cannot be restored whole.
-    pub fn look(&mut self, snapshots: &[PathBuf]) -> Outcome<KeyForecast> {
+    pub fn rehearsal(&mut self, snapshots: &[PathBuf]) -> Outcome<KeyForecast> {
         let delivery = &mut Delivery::new(&mut self.cluster, &self.context, self.locate.as_mut())?;
         for member in delivery.cluster().members.iter_mut().filter(|member| has_slots(member)) {
             refuse_pause(member, &self.context)?;
         }
-        let mut look = Restoration::new(delivery, Pass::Check, self.is_partial);
-        look.look_for_keys();
-        snapshots.iter().try_for_each(|path| look.read_snapshot(path))?;
-        if let Some(text) = look.split_rules.warning() {
+        let mut rehearsal = Restoration::new(delivery, Pass::Check, self.is_partial);
+        rehearsal.check_existing_keys();
+        snapshots.iter().try_for_each(|path| rehearsal.read_snapshot(path))?;
+        if let Some(text) = rehearsal.split_rules.warning() {
             self.context.operator.warn(&text);
         }
         let Restoration {
             seen, libraries, definitions, restored: Restored { expired, unserved, .. }, ..
-        } = look;
+        } = rehearsal;
         delivery.wake()?;
         refuse_other_libraries(delivery.cluster(), &libraries, self.existing.1)?;
         indexes::refuse_others(delivery.cluster(), &definitions, self.existing.1)?;
@@ -190,7 +190,7 @@ impl Destination {
             let arrival = *arrivals.entry(member.node.address()).or_default();
             room::require(member, arrival, self.may_evict)?;
         }
-        self.has_looked = true;
+        self.has_forecast = true;
         self.definitions = definitions;
         Ok(KeyForecast { arrivals, expired, unserved })
     }
@@ -208,9 +208,9 @@ impl Destination {
     /// A node has failed.
     pub fn count_missing(&mut self, snapshots: &[PathBuf]) -> Outcome<u64> {
         let delivery = &mut Delivery::new(&mut self.cluster, &self.context, self.locate.as_mut())?;
-        let mut look = Restoration::new(delivery, Pass::Check, self.is_partial);
-        snapshots.iter().try_for_each(|path| look.read_snapshot(path))?;
-        Ok(look.seen.values().map(|arrival| arrival.keys.saturating_sub(arrival.present)).sum())
+        let mut rehearsal = Restoration::new(delivery, Pass::Check, self.is_partial);
+        snapshots.iter().try_for_each(|path| rehearsal.read_snapshot(path))?;
+        Ok(rehearsal.seen.values().map(|arrival| arrival.keys.saturating_sub(arrival.present)).sum())
     }
 
     /// Sends snapshots for `shoal copy`, which notices failed primaries itself.
@@ -250,7 +250,7 @@ impl Destination {
         for _ in 0..PASSES_MAX {
             let processes = delivery.processes();
             let mut restoration = Restoration::new(delivery, Pass::Restore(existing), self.is_partial);
-            restoration.is_checked = self.has_looked;
+            restoration.is_checked = self.has_forecast;
             restoration.evictions = Some(&mut evictions);
             for path in snapshots {
                 announce(path);
@@ -319,7 +319,7 @@ pub fn run(command: &Restore, snapshots: &[PathBuf], context: &Context) -> Outco
         locate: None,
         existing,
         is_partial: false,
-        has_looked: false,
+        has_forecast: false,
         may_evict: MayEvict::None,
         definitions,
     };
@@ -352,10 +352,10 @@ pub(crate) fn planned(
     let mut libraries = BTreeSet::new();
     let mut steps = Vec::new();
     for path in &snapshots {
-        let mut look = Restoration::new(delivery, Pass::Count, true);
-        look.read_snapshot(path)?;
-        libraries.append(&mut look.libraries);
-        let seen = look.seen;
+        let mut rehearsal = Restoration::new(delivery, Pass::Count, true);
+        rehearsal.read_snapshot(path)?;
+        libraries.append(&mut rehearsal.libraries);
+        let seen = rehearsal.seen;
         for node in delivery.cluster().members.iter().map(|member| &member.node) {
             if let Some(arrival) = seen.get(node.address().as_str()).filter(|arrival| arrival.keys > 0) {
                 let text = format!("restore keys of {} at {}", name_of(path), node.address());

@@ -12,7 +12,7 @@ use crate::tables::{Node, SlotTable};
 use crate::view::NodeKey;
 use crate::{
     ClusterCommand, CommandReply, CommandResult, Contact, FailoverKind, HostAddress, LogLevel, NodeFlags,
-    NodeId, NodeOrder, ResetKind,
+    NodeId, ResetKind, ViewAction,
 };
 use shoal_protocol::slot::SLOT_COUNT;
 use std::net::IpAddr;
@@ -183,7 +183,7 @@ impl ClusterMachine {
             let myself = self.state.myself();
             set_as_primary(&mut self.state, myself);
             self.election.record_promotion(None);
-            self.state.order([NodeOrder::DropAllKeys]);
+            self.state.add_view_actions([ViewAction::DropAllKeys]);
             let shard_id = NodeId::random(&mut self.rng);
             self.state.me_mut().shard_id = shard_id;
         }

@@ -264,8 +264,8 @@ fn keys_of_other_nodes_are_deleted_after_an_election() {
         let outputs =
             bench.tell(NodeMessage::Loaded { slots_with_keys: Box::new([0, SLOT].into_iter().collect()) });
         assert_eq!(
-            outputs.orders(),
-            Vec::from_iter(elected.then(|| NodeOrder::DropSlots { slots: only(SLOT) }))
+            outputs.view_actions(),
+            Vec::from_iter(elected.then(|| ViewAction::DropSlots { slots: only(SLOT) }))
         );
         assert!(bench.machine.state.slots().importing().is_empty());
     }
@@ -277,7 +277,7 @@ fn a_replica_that_has_left_its_shard_deletes_its_keys_after_a_restart() {
     bench.command(ClusterCommand::LeaveShard);
     bench.restart();
     let outputs = bench.tell(NodeMessage::Loaded { slots_with_keys: Box::new([0].into_iter().collect()) });
-    assert_eq!(outputs.orders(), [NodeOrder::DropSlots { slots: only(0) }]);
+    assert_eq!(outputs.view_actions(), [ViewAction::DropSlots { slots: only(0) }]);
     assert!(bench.machine.state.slots().importing().is_empty());
 }
 

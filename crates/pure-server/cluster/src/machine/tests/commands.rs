@@ -81,7 +81,7 @@ fn commands_of_a_replica() {
     assert_eq!(bench.failover(FailoverKind::Coordinated).reply(), Some(Err(refusal)));
 
     let outputs = bench.failover(FailoverKind::Takeover);
-    assert_eq!((outputs.orders(), bench.me().config_epoch), (vec![NodeOrder::BecomePrimary], 7));
+    assert_eq!((outputs.view_actions(), bench.me().config_epoch), (vec![ViewAction::BecomePrimary], 7));
     assert!(!outputs.receivers("pong").is_empty());
     assert_eq!(bench.command(Reset { kind: ResetKind::Soft, database_is_empty: true }).reply(), OK);
 }

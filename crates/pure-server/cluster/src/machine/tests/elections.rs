@@ -79,12 +79,12 @@ fn an_election_is_won_by_a_majority_of_distinct_voters() {
         (1, 7, "one of three"),
         (1, 7, "the same voter again"),
     ] {
-        assert_eq!(bench.receive(in_epoch(node, epoch), Body::AuthAck).orders(), [], "{reason}");
+        assert_eq!(bench.receive(in_epoch(node, epoch), Body::AuthAck).view_actions(), [], "{reason}");
     }
     bench.persists = false;
     bench.applies = false;
     let won = bench.receive(in_epoch(2, 7), Body::AuthAck);
-    assert_eq!(won.orders(), [NodeOrder::BecomePrimary]);
+    assert_eq!(won.view_actions(), [ViewAction::BecomePrimary]);
     let view = won.view();
     assert!(slots_of(0).iter().all(|slot| view.owns(slot)));
     assert_eq!(won.sent(), [], "not before it is saved and applied");
@@ -233,7 +233,7 @@ fn keys_of_unowned_slots_are_deleted_when_the_owner_is_known() {
     assert_eq!(bench.owner(1), None);
     bench.failover(FailoverKind::Takeover);
     let outputs = bench.pong(Header { sender: id(4), config_epoch: 50, ..header(1) });
-    assert_eq!(outputs.orders(), [NodeOrder::DropSlots { slots: slots_of(1).ranges() }]);
+    assert_eq!(outputs.view_actions(), [ViewAction::DropSlots { slots: slots_of(1).ranges() }]);
 }
 
 /// No other node may have the keys of slots that an operator has given up on all nodes.
@@ -243,7 +243,7 @@ fn keys_of_deleted_slots_stay_after_an_election() {
     assert_eq!(bench.command(ClusterCommand::DeleteSlots { slots: vec![0] }).reply(), OK);
     bench.failover(FailoverKind::Takeover);
     let outputs = bench.pong(Header { slots: with(1, 0).into(), config_epoch: 50, ..header(1) });
-    assert_eq!((bench.owner(0), outputs.orders()), (Some(1), vec![]), "the keys stay");
+    assert_eq!((bench.owner(0), outputs.view_actions()), (Some(1), vec![]), "the keys stay");
 }
 
 /// A voter may have missed the first request, or may not have known the replica yet.

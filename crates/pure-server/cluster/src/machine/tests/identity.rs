@@ -108,7 +108,7 @@ fn a_twin_stops_calling_and_hides_its_peers() {
     let mut bench = Bench::new(3);
     let outputs = bench.receive(header(1), refusal());
     assert!(exclusion(&bench).unwrap().contains("the node at 10.0.0.3:6379 has the same ID"));
-    assert_eq!(outputs.orders(), [NodeOrder::Follow { primary: id(0), host: "".into(), port: 6379 }]);
+    assert_eq!(outputs.view_actions(), [ViewAction::Follow { primary: id(0), host: "".into(), port: 6379 }]);
     let view = outputs.view();
     assert!(!view.is_ok && view.nodes.iter().all(|node| node.id == id(3) || node.host.is_empty()));
     let later = bench.after(5000).all;

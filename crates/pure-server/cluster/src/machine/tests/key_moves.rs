@@ -113,7 +113,7 @@ fn the_target_keeps_the_keys_if_an_unaware_replica_of_the_source_wins() {
     let mut bench = target_after_the_end();
     bench.restart();
     let outputs = bench.pong(elected(3, 9));
-    assert_eq!(outputs.orders(), []);
+    assert_eq!(outputs.view_actions(), []);
     assert_eq!(outputs.view().importing.get(&0), Some(&NodeKey(3)));
 }
 
@@ -121,7 +121,7 @@ fn the_target_keeps_the_keys_if_an_unaware_replica_of_the_source_wins() {
 fn an_election_beats_the_same_epoch_from_setslot() {
     let mut bench = target_after_the_end();
     let outputs = bench.pong(elected(4, bench.me().config_epoch));
-    assert!(matches!(outputs.orders()[..], [NodeOrder::Follow { .. }]));
+    assert!(matches!(outputs.view_actions()[..], [ViewAction::Follow { .. }]));
 }
 
 #[test]

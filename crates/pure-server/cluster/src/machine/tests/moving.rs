@@ -63,18 +63,24 @@ fn a_granted_slot_is_not_given_to_a_former_owner() {
     assert_eq!(bench.owner(1), Some(1));
     // This node may reach a greater epoch meanwhile. The claim of the target still counts.
     bench.command(ClusterCommand::BumpEpoch);
-    assert_eq!(bench.pong(claim(2, 5, with(2, 1))).orders(), [NodeOrder::HideSlots { slots: only(1) }]);
+    assert_eq!(
+        bench.pong(claim(2, 5, with(2, 1))).view_actions(),
+        [ViewAction::HideSlots { slots: only(1) }]
+    );
     assert_eq!(bench.owner(1), Some(2));
 }
 
 fn drops(outputs: &Outputs) -> bool {
-    outputs.orders().contains(&NodeOrder::DropSlots { slots: only(1) })
+    outputs.view_actions().contains(&ViewAction::DropSlots { slots: only(1) })
 }
 
 /// Node 1 has lost slot 1 to node 2.
 fn giver() -> Bench {
     let mut bench = Bench::new(1);
-    assert_eq!(bench.pong(claim(2, 5, with(2, 1))).orders(), [NodeOrder::HideSlots { slots: only(1) }]);
+    assert_eq!(
+        bench.pong(claim(2, 5, with(2, 1))).view_actions(),
+        [ViewAction::HideSlots { slots: only(1) }]
+    );
     bench
 }
 

@@ -51,7 +51,7 @@ use shoal_spanning::ALIVE_MS;
 use shoal_spanning::gather::{Gaps, Gather, GatherError, Retries};
 use shoal_spanning::plans::uses_indexes;
 use shoal_state_machine::{Monotonic, Now};
-use shoal_store::account::Claim;
+use shoal_store::account::Booking;
 use shoal_store::long_read::{Job, Pending};
 use std::sync::Arc;
 
@@ -87,7 +87,7 @@ pub(super) struct Search {
     phase: Phase,
     /// Accounts for the memory of the answers and the reply. They are not data, so they must cause no
     /// eviction.
-    memory: Arc<Claim>,
+    memory: Arc<Booking>,
     /// Lets a long query continue after its client has closed its side. [`Orphans`] limits such queries.
     permit: Option<Permit>,
 }
@@ -163,7 +163,7 @@ impl Search {
         let &Session { database, is_resp3, .. } = operation.session(below.base)?;
         let began_at = below.now.monotonic;
         let retries = Retries::default();
-        let memory = below.keys().view_memory().claim(0).into();
+        let memory = below.keys().view_memory().book(0).into();
         Some(Self {
             owner,
             role,

@@ -115,7 +115,7 @@ fn a_small_budget_does_not_end_a_snapshot_without_writers() {
     assert!((1..64 << 10).contains(&snapshot_bytes(&fixture)), "{}", snapshot_bytes(&fixture));
     let memory = fixture.node.keyspace().snapshot_memory().clone();
     let _buffers = [MIB, MIB / 8].map(|bytes| {
-        let claim = memory.claim(bytes as usize);
+        let claim = memory.book(bytes as usize);
         fixture.advance_ms(STUCK_MS);
         claim
     });
@@ -126,13 +126,13 @@ fn a_small_budget_does_not_end_a_snapshot_without_writers() {
 fn a_snapshot_that_moves_survives_one_large_value_but_not_further_growth() {
     let mut fixture = stalled(SnapshotTarget::File, &[("maxmemory-extra", "8mb")]);
     let memory = fixture.node.keyspace().snapshot_memory().clone();
-    let _large = memory.claim(30_000_000);
+    let _large = memory.book(30_000_000);
     for _ in 0..20 {
         fixture.host.backlog.bytes += 1;
         fixture.advance_ms(1000);
     }
     assert_eq!(fixture.host.cancelled_snapshots, 0);
-    let _further = memory.claim(3_000_000);
+    let _further = memory.book(3_000_000);
     fixture.advance_ms(1);
     assert_eq!(fixture.host.cancelled_snapshots, 1);
 }
@@ -169,7 +169,7 @@ fn client_with_input(fixture: &mut Fixture, bytes: u64) -> Handle {
 #[test]
 fn the_largest_client_is_disconnected_before_a_snapshot_is_cancelled() {
     let mut fixture = stalled(SnapshotTarget::File, &[("maxmemory-extra", "16mb")]);
-    let _old_values = fixture.node.keyspace().snapshot_memory().claim(5 << 20);
+    let _old_values = fixture.node.keyspace().snapshot_memory().book(5 << 20);
     let [small, large] = [3, 9].map(|mib| client_with_input(&mut fixture, mib * MIB));
     fixture.advance_ms(GRACE_MS - 1);
     assert!(fixture.is_connected(large));

@@ -21,7 +21,7 @@ fn node(index: usize, secret: &str) -> Fixture {
     let mut view = cluster_view(3, owners);
     view.myself = NodeKey(index as u32);
     view.published_at = fixture.host.clock.monotonic;
-    deliver(&mut fixture, MachineMessage::View { view: Arc::new(view), orders: Vec::new() });
+    deliver(&mut fixture, MachineMessage::View { view: Arc::new(view), view_actions: Vec::new() });
     fixture
 }
 

@@ -2,7 +2,7 @@
 
 use crate::testing::{Fixture, cluster_view};
 use shoal_cluster::view::{NodeKey, SlotOwners};
-use shoal_cluster::{MachineMessage, NodeOrder};
+use shoal_cluster::{MachineMessage, ViewAction};
 use shoal_protocol::slot::key_slot;
 use shoal_server_core::Handle;
 use std::sync::Arc;
@@ -465,7 +465,7 @@ fn keys_of_lost_slots_are_reported() {
     let moved = key_slot(b"moved");
     let kept = key_slot(b"kept");
     let mut fixture = Fixture::with_configuration(&[("cluster-enabled", "yes")]);
-    let show = |fixture: &mut Fixture, owner: u32, orders: Vec<NodeOrder>| {
+    let show = |fixture: &mut Fixture, owner: u32, orders: Vec<ViewAction>| {
         let mut owners = SlotOwners::none();
         owners.set(moved, Some(NodeKey(owner)));
         owners.set(kept, Some(NodeKey(0)));
@@ -484,10 +484,10 @@ fn keys_of_lost_slots_are_reported() {
     fixture.run_as(client, "GET kept");
     fixture.received(broadcast);
     // From now on the new owner can change the keys, although this node deletes them later.
-    show(&mut fixture, 1, vec![NodeOrder::HideSlots { slots: [moved].into_iter().collect() }]);
+    show(&mut fixture, 1, vec![ViewAction::HideSlots { slots: [moved].into_iter().collect() }]);
     assert_eq!(fixture.received(client), outdated(&["moved"]));
     assert_eq!(fixture.received(broadcast), outdated(&["moved"]));
-    show(&mut fixture, 1, vec![NodeOrder::DropSlots { slots: [moved].into_iter().collect() }]);
+    show(&mut fixture, 1, vec![ViewAction::DropSlots { slots: [moved].into_iter().collect() }]);
     fixture.finish_set_aside();
     while fixture.node.cluster.migrations.imports.has_keys_to_drop() {
         fixture.settle();
@@ -496,7 +496,7 @@ fn keys_of_lost_slots_are_reported() {
     assert_eq!(fixture.node.keyspace().len(), 1);
     assert!(fixture.received(client).is_empty() && fixture.received(broadcast).is_empty());
     fixture.node.cluster.allow_leaving(shoal_replication::Permit::given_up("CLUSTER RESET"));
-    show(&mut fixture, 1, vec![NodeOrder::DropAllKeys]);
+    show(&mut fixture, 1, vec![ViewAction::DropAllKeys]);
     assert_eq!(fixture.received(client), [ALL_OUTDATED]);
 }
 

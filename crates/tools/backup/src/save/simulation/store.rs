@@ -69,7 +69,7 @@ impl MemoryStore {
     fn reach(&self) -> Outcome<MutexGuard<'_, State>> {
         Some(self.0.lock().unwrap())
             .filter(|state| state.health != Health::Down)
-            .ok_or_else(|| ErrorKind::Target.error("it is down"))
+            .ok_or_else(|| ErrorKind::Storage.error("it is down"))
     }
 }
 
@@ -101,7 +101,7 @@ impl Backend for MemoryStore {
         let mut state = self.reach()?;
         state.objects.insert(name.to_owned(), bytes.to_vec());
         if state.health == Health::LosesReplies {
-            fail!(Target: "the reply is lost");
+            fail!(Storage: "the reply is lost");
         }
         Ok(())
     }

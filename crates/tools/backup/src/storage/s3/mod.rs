@@ -175,7 +175,7 @@ impl Bucket {
                 self.bytes_per_s.fetch_min((rate / 2).max(BYTES_PER_S.1), Relaxed);
             }
             return Err(Failure {
-                error: ErrorKind::Target.error("S3 does not reply in time"),
+                error: ErrorKind::Storage.error("S3 does not reply in time"),
                 status: None,
             });
         };
@@ -268,7 +268,7 @@ impl Bucket {
         while *start < size {
             let Some(piece) = self.runtime.block_on(self.attempt(0, pieces.try_next()))? else {
                 return Err(Failure {
-                    error: ErrorKind::Target.error("the reply ends too early"),
+                    error: ErrorKind::Storage.error("the reply ends too early"),
                     status: None,
                 });
             };
@@ -379,7 +379,7 @@ impl Backend for Bucket {
     fn delete(&self, names: &[String]) -> Outcome {
         if !self.lacks_bulk_deletion.load(Relaxed) {
             match names.chunks(DELETIONS_MAX).try_for_each(|names| self.delete_with(self.client(), names)) {
-                Err(Failure { status: Some(400 | 405 | 501), error }) if error.kind == ErrorKind::Target => {
+                Err(Failure { status: Some(400 | 405 | 501), error }) if error.kind == ErrorKind::Storage => {
                     self.lacks_bulk_deletion.store(true, Relaxed);
                 }
                 deleted => return Ok(deleted?),
@@ -418,7 +418,7 @@ impl Failure {
             (_, None) if matches!(status, Some(401 | 403)) => ErrorKind::Access,
             (_, Some("QuotaExceeded" | "XMinioStorageFull")) => ErrorKind::Full,
             _ if matches!(status, Some(429 | 503)) => ErrorKind::Busy,
-            _ => ErrorKind::Target,
+            _ => ErrorKind::Storage,
         };
         let causes = std::iter::successors(Some(error as &dyn std::error::Error), |error| error.source());
         let reason = match field("Code") {
@@ -432,7 +432,7 @@ impl Failure {
     fn can_pass(&self) -> bool {
         let is_passing =
             |status| matches!(status, 408 | 409 | 429 | 500 | 502..) || self.names(&["requesttimeout"]);
-        matches!(self.error.kind, ErrorKind::Target | ErrorKind::Busy) && self.status.is_none_or(is_passing)
+        matches!(self.error.kind, ErrorKind::Storage | ErrorKind::Busy) && self.status.is_none_or(is_passing)
     }
 
     /// The words are in lower case.

@@ -117,8 +117,8 @@ fn a_first_request_outlasts_a_throttled_bucket() {
 fn refusals_have_kinds() {
     for (status, code, kind) in [
         (400, "ExpiredToken", ErrorKind::Access),
-        (403, "RequestTimeTooSkewed", ErrorKind::Target),
-        (404, "NoSuchBucket", ErrorKind::Target),
+        (403, "RequestTimeTooSkewed", ErrorKind::Storage),
+        (404, "NoSuchBucket", ErrorKind::Storage),
         (404, "NoSuchKey", ErrorKind::Missing),
     ] {
         let (bucket, heads) = serve(move |_| refusal(status, code, ""));

@@ -5,7 +5,7 @@ mod pair;
 use crate::testing::Fixture;
 use pair::{Pair, SLOT, SOURCE, TARGET, TARGET_NAME, show, state, view};
 use shoal_cluster::view::ViewRole;
-use shoal_cluster::{ClusterCommand, NodeId, NodeOrder, SlotRanges};
+use shoal_cluster::{ClusterCommand, NodeId, SlotRanges, ViewAction};
 use shoal_protocol::request::OwnedRequest;
 use shoal_protocol::slot::{hash_tag_of_slot, key_slot};
 use std::sync::Arc;
@@ -63,8 +63,8 @@ fn keys_of_all_types_move_with_what_changes_meanwhile() {
     assert_eq!(state(&mut pair.source), "failover-granted");
     let slots: SlotRanges = [SLOT].into_iter().collect();
     let count = pair.source.node.keyspace().len();
-    for order in [NodeOrder::HideSlots { slots: slots.clone() }, NodeOrder::DropSlots { slots }] {
-        let is_hidden_only = matches!(order, NodeOrder::HideSlots { .. });
+    for order in [ViewAction::HideSlots { slots: slots.clone() }, ViewAction::DropSlots { slots }] {
+        let is_hidden_only = matches!(order, ViewAction::HideSlots { .. });
         show(&mut pair.source, view(SOURCE, TARGET), vec![order]);
         assert_eq!(state(&mut pair.source), "success");
         pair.source.check_start("GET {a}string", "-MOVED 15495 127.0.0.1:7001");
@@ -119,7 +119,7 @@ fn old_keys_are_deleted_before_a_slot_is_used_again() {
     let given = |fixture: &mut Fixture| {
         show(fixture, view(TARGET, TARGET), Vec::new());
         fixture.run("SET {a}old x");
-        show(fixture, view(TARGET, SOURCE), vec![NodeOrder::HideSlots { slots: slots.clone() }]);
+        show(fixture, view(TARGET, SOURCE), vec![ViewAction::HideSlots { slots: slots.clone() }]);
         assert_eq!(fixture.node.keyspace().len(), 1);
     };
     let mut pair = Pair::new();
@@ -130,7 +130,7 @@ fn old_keys_are_deleted_before_a_slot_is_used_again() {
     pair.snapshot();
     pair.forth();
     // All replicas know about the new owner. The slot has new keys now.
-    show(&mut pair.target, view(TARGET, SOURCE), vec![NodeOrder::DropSlots { slots: slots.clone() }]);
+    show(&mut pair.target, view(TARGET, SOURCE), vec![ViewAction::DropSlots { slots: slots.clone() }]);
     Pair::drop_keys(&mut pair.target);
     pair.expect_claim();
     pair.run();
@@ -151,11 +151,11 @@ fn old_keys_are_deleted_before_a_slot_is_used_again() {
     let mut pair = Pair::new();
     given(&mut pair.target);
     let primary = NodeId::parse(&[b'0'; 40]).unwrap();
-    let follow = NodeOrder::Follow { primary, host: "127.0.0.1".into(), port: 7000 };
+    let follow = ViewAction::Follow { primary, host: "127.0.0.1".into(), port: 7000 };
     let mut replica = view(TARGET, SOURCE);
     replica.role = ViewRole::Replica(Some(SOURCE));
     show(&mut pair.target, replica, vec![follow]);
-    show(&mut pair.target, view(TARGET, TARGET), vec![NodeOrder::BecomePrimary]);
+    show(&mut pair.target, view(TARGET, TARGET), vec![ViewAction::BecomePrimary]);
     pair.target.check("EXISTS {a}old", ":1");
 }
 
@@ -365,7 +365,7 @@ fn a_promoted_replica_keeps_the_keys_of_its_remaining_slots() {
         fixture.send_as(client, &words);
     }
     assert_eq!(state(&mut fixture), "occurring-on-primary");
-    show(&mut fixture, view(TARGET, TARGET), vec![NodeOrder::BecomePrimary]);
+    show(&mut fixture, view(TARGET, TARGET), vec![ViewAction::BecomePrimary]);
     assert_eq!(state(&mut fixture), "success");
     Pair::drop_keys(&mut fixture);
     fixture.check("GET {a}k", "\"v\"");
@@ -600,7 +600,7 @@ fn keys_of_a_slot_that_leaves_without_them_stay_until_they_are_saved() {
     let mut source = Pair::new().source;
     source.run("SET {a}key value");
     source.host.save_error = Some("No space left on device".to_owned());
-    show(&mut source, view(SOURCE, TARGET), vec![NodeOrder::DropSlots { slots: SlotRanges::one(SLOT) }]);
+    show(&mut source, view(SOURCE, TARGET), vec![ViewAction::DropSlots { slots: SlotRanges::one(SLOT) }]);
     Pair::drop_keys(&mut source);
     source.check("DBSIZE", ":0");
     assert_eq!(source.node.keyspace().len(), 1);
@@ -620,7 +620,7 @@ fn source_without_room_for_a_lost_slot() -> Fixture {
     for _ in 0..2 {
         show(&mut source, view(SOURCE, SOURCE), Vec::new());
         source.check("SET {a}key value", "+OK");
-        let order = NodeOrder::DropSlots { slots: SlotRanges::one(SLOT) };
+        let order = ViewAction::DropSlots { slots: SlotRanges::one(SLOT) };
         show(&mut source, view(SOURCE, TARGET), vec![order]);
         Pair::drop_keys(&mut source);
     }
@@ -666,7 +666,7 @@ fn an_export_that_has_not_ended_releases_no_keys() {
     source.run("SET {a}key value");
     let target = view(SOURCE, SOURCE).node(TARGET).unwrap().id;
     source.check(&format!("CLUSTER MIGRATESLOTS SLOTSRANGE {SLOT} {SLOT} NODE {target}"), "+OK");
-    show(&mut source, view(SOURCE, TARGET), vec![NodeOrder::DropSlots { slots: SlotRanges::one(SLOT) }]);
+    show(&mut source, view(SOURCE, TARGET), vec![ViewAction::DropSlots { slots: SlotRanges::one(SLOT) }]);
     source.finish_set_aside();
     assert_eq!(source.host.kept_files, 1);
 }

@@ -6,7 +6,7 @@ use crate::NodeLink;
 use crate::host::{Action, SnapshotReport, SnapshotTarget};
 use crate::testing::{Fixture, cluster_view};
 use shoal_cluster::view::{NodeKey, SlotOwners};
-use shoal_cluster::{ClusterView, CommandReply, MachineMessage, NodeMessage, NodeOrder};
+use shoal_cluster::{ClusterView, CommandReply, MachineMessage, NodeMessage, ViewAction};
 use shoal_protocol::request::{Limits, RequestReader};
 use shoal_protocol::slot::key_slot;
 use shoal_server_core::{Handle, Identity};
@@ -27,9 +27,9 @@ pub fn view(myself: NodeKey, owner: NodeKey) -> ClusterView {
     view
 }
 
-pub fn show(fixture: &mut Fixture, mut view: ClusterView, orders: Vec<NodeOrder>) {
+pub fn show(fixture: &mut Fixture, mut view: ClusterView, view_actions: Vec<ViewAction>) {
     view.published_at = fixture.host.clock.monotonic;
-    let message = MachineMessage::View { view: Arc::new(view), orders };
+    let message = MachineMessage::View { view: Arc::new(view), view_actions };
     fixture.node.cluster_message(fixture.host.clock, &mut fixture.host, message);
     fixture.settle();
 }
@@ -170,7 +170,7 @@ impl Pair {
     /// Prepares the view in which the target owns the slots.
     pub fn expect_claim(&mut self) {
         let view = Arc::new(view(TARGET, TARGET));
-        self.target.host.cluster_answers.push_back(MachineMessage::View { view, orders: Vec::new() });
+        self.target.host.cluster_answers.push_back(MachineMessage::View { view, view_actions: Vec::new() });
     }
 
     pub fn lose_link(&mut self) {
