@@ -336,7 +336,7 @@ mod tests {
             let directives = [("cluster-enabled", "yes"), ("cluster-handover-on-shutdown", hands_over)];
             let mut fixture = Fixture::with_configuration(&directives);
             let view = crate::testing::cluster_view(2, shoal_cluster::view::SlotOwners::none());
-            let message = shoal_cluster::MachineMessage::View { view: view.into(), orders: Vec::new() };
+            let message = shoal_cluster::MachineMessage::View { view: view.into(), view_actions: Vec::new() };
             fixture.node.cluster_message(fixture.host.clock, &mut fixture.host, message);
             fixture.check("CONFIG SET appendonly yes", "+OK");
             fixture.node.begin_shutdown(request);

@@ -36,7 +36,7 @@ pub enum ServersConfig {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RingConfig {
     pub hash: KeyHash,
-    pub tag: Option<HashTag>,
+    pub hash_tag: Option<HashTag>,
     pub distribution: Distribution,
     /// A failed server leaves the ring, and its keys go to the others.
     pub ejects: bool,
@@ -100,14 +100,14 @@ pub struct ServerAddress {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Spread {
     pub hash: GroupHash,
-    pub tag: Option<HashTag>,
+    pub hash_tag: Option<HashTag>,
     /// Any group for each request, whatever its key is.
     pub is_random: bool,
 }
 
 impl Default for Spread {
     fn default() -> Self {
-        Self { hash: GroupHash::Crc16, tag: None, is_random: false }
+        Self { hash: GroupHash::Crc16, hash_tag: None, is_random: false }
     }
 }
 

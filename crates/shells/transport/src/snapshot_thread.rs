@@ -106,7 +106,7 @@ impl SnapshotThread {
         let shared = Arc::<Shared>::default();
         let mut batches = Batches { receiver, last: None, shared: Arc::clone(&shared), waker };
         let of_thread = Arc::clone(&shared);
-        let buffers = memory.claim(BUFFER_BYTES);
+        let buffers = memory.book(BUFFER_BYTES);
         std::thread::Builder::new().name("snapshot".to_owned()).spawn(move || {
             work(&mut batches, &of_thread);
             drop(buffers);

@@ -106,7 +106,7 @@ fn parts_of_ring(
     let parts =
         Vec::from_iter(config.servers.iter().map(|server| part(&server.address, None, access.clone())));
     (config.distribution != Distribution::Random || parts.len() == 1)
-        .then_some((parts, Placement::Ring { ring, hash: config.hash, tag: config.tag }))
+        .then_some((parts, Placement::Ring { ring, hash: config.hash, hash_tag: config.hash_tag }))
 }
 
 /// Returns `None` if the distribution is random.

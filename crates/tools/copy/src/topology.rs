@@ -36,7 +36,7 @@ pub(crate) enum Placement {
     Ring {
         ring: Ring,
         hash: KeyHash,
-        tag: Option<HashTag>,
+        hash_tag: Option<HashTag>,
     },
     Groups(Spread),
 }
@@ -82,15 +82,17 @@ impl Topology {
 
     /// Differs if clients find their keys in other places. It is 0 without a pool. Destinations store it.
     pub(crate) fn placement_digest(&self) -> u64 {
-        let tag = match &*self.placement {
+        let hash_tag = match &*self.placement {
             Placement::Whole if self.databases == Databases::All => return 0,
             Placement::Whole => None,
-            Placement::Ring { tag, .. } | Placement::Groups(Spread { tag, .. }) => *tag,
+            Placement::Ring { hash_tag, .. } | Placement::Groups(Spread { hash_tag, .. }) => *hash_tag,
         };
         let samples = (0..SAMPLE_KEYS).map(|number| self.part_of(format!("{number}:key").as_bytes()));
         let mut text = format!("{} ", self.databases.at_servers(0).unwrap_or(0)).into_bytes();
         text.extend(
-            samples.map(|part| part as u8).chain(tag.into_iter().flat_map(|tag| [tag.open, tag.close])),
+            samples
+                .map(|part| part as u8)
+                .chain(hash_tag.into_iter().flat_map(|hash_tag| [hash_tag.open, hash_tag.close])),
         );
         crc64(&text)
     }
@@ -111,11 +113,11 @@ impl Topology {
     pub(crate) fn part_of(&self, key: &[u8]) -> usize {
         match &*self.placement {
             Placement::Whole => 0,
-            Placement::Ring { ring, hash, tag } => {
-                ring.server(hash.hash(hash_part(key, *tag)), || 0).unwrap_or(0)
+            Placement::Ring { ring, hash, hash_tag } => {
+                ring.server(hash.hash(hash_part(key, *hash_tag)), || 0).unwrap_or(0)
             }
             Placement::Groups(spread) => {
-                (spread.hash.hash(hash_part(key, spread.tag)) % self.parts.len() as u64) as usize
+                (spread.hash.hash(hash_part(key, spread.hash_tag)) % self.parts.len() as u64) as usize
             }
         }
     }

@@ -531,7 +531,7 @@ fn short_commands_rebuild_a_large_document() {
     use shoal_store::module::ModuleValue;
     let fields = Vec::from_iter((0..5000).rev().map(|id| format!(r#""é\"\\u{id}":null"#))).join(",");
     let numbers = vec!["-0.0,1e300,100000000000000000001"; 5000].join(",");
-    let text = format!(r#"{{"z":[1,{{{members}}},[{numbers}],2],"a":{{"\n":0,{fields}}}}}"#);
+    let text = format!(r#"{{"z":[1,{{{fields}}},[{numbers}],2],"a":{{"\n":0,{fields}}}}}"#);
     let parsed = crate::text::Parser::new(text.as_bytes(), crate::value::Limits::STORED, None).parse();
     let mut fixture = empty();
     assert!(crate::Document(parsed.unwrap().value).rebuild(b"k", &mut |words| {

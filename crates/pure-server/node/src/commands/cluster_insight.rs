@@ -180,7 +180,7 @@ mod tests {
 
     fn show(fixture: &mut Fixture, mut view: ClusterView) {
         view.published_at = fixture.host.clock.monotonic;
-        let message = MachineMessage::View { view: Arc::new(view), orders: Vec::new() };
+        let message = MachineMessage::View { view: Arc::new(view), view_actions: Vec::new() };
         fixture.node.cluster_message(fixture.host.clock, &mut fixture.host, message);
     }
 

@@ -180,7 +180,8 @@ fn cluster_nodes_restore_with_asking() {
     let mut owners = shoal_cluster::view::SlotOwners::none();
     (0..16_384).for_each(|slot| owners.set(slot, Some(shoal_cluster::view::NodeKey(0))));
     let view = crate::testing::cluster_view(2, owners);
-    let message = shoal_cluster::MachineMessage::View { view: std::sync::Arc::new(view), orders: Vec::new() };
+    let message =
+        shoal_cluster::MachineMessage::View { view: std::sync::Arc::new(view), view_actions: Vec::new() };
     fixture.node.cluster_message(fixture.host.clock, &mut fixture.host, message);
     fixture.run("SET a v");
     fixture.check("MIGRATE h 7 a 0 100", "+OK");

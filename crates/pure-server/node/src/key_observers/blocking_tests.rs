@@ -218,7 +218,7 @@ fn a_new_role_unblocks_and_disconnects_clients() {
 fn clients_are_redirected_when_their_slot_moves() {
     let mut fixture = Fixture::with_configuration(&[("cluster-enabled", "yes")]);
     let tell = |fixture: &mut Fixture, view| {
-        let message = MachineMessage::View { view: Arc::new(view), orders: Vec::new() };
+        let message = MachineMessage::View { view: Arc::new(view), view_actions: Vec::new() };
         fixture.node.cluster_message(fixture.host.clock, &mut fixture.host, message);
         fixture.settle();
     };

@@ -164,7 +164,7 @@ mod tests {
             identity: Default::default(),
             config: Arc::new(ClusterConfig::default()),
         };
-        MachineMessage::View { view: Arc::new(view), orders: Vec::new() }
+        MachineMessage::View { view: Arc::new(view), view_actions: Vec::new() }
     }
 
     #[test]

@@ -297,8 +297,8 @@ mod tests {
         fixture.node.begin_startup_load(fixture.host.clock, image.len() as u64);
         let view = std::sync::Arc::new(cluster_view(2, SlotOwners::none()));
         fixture.node.cluster.allow_leaving(shoal_replication::Permit::given_up("CLUSTER RESET"));
-        let orders = vec![ViewAction::DropAllKeys];
-        let message = MachineMessage::View { view, orders };
+        let view_actions = vec![ViewAction::DropAllKeys];
+        let message = MachineMessage::View { view, view_actions };
         fixture.node.cluster_message(fixture.host.clock, &mut fixture.host, message);
         assert_eq!(fixture.node.feed_startup_load(&image), Ok(true));
         fixture.node.finish_startup_load(fixture.host.clock, &mut fixture.host).unwrap();

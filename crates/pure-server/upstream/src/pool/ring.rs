@@ -38,7 +38,7 @@ impl RingPool {
         let hash = match self.config.servers.len() {
             // The hash would not change anything.
             1 => 0,
-            _ => self.config.hash.hash(hash_part(key, self.config.tag)),
+            _ => self.config.hash.hash(hash_part(key, self.config.hash_tag)),
         };
         self.ring.server(hash, || rng.next_u64())
     }

@@ -110,7 +110,7 @@ impl ShardPool {
         match self.shards.len() {
             1 => 0,
             count if spread.is_random => rng.index(count),
-            count => (spread.hash.hash(hash_part(key, spread.tag)) % count as u64) as usize,
+            count => (spread.hash.hash(hash_part(key, spread.hash_tag)) % count as u64) as usize,
         }
     }
 

@@ -168,7 +168,7 @@ fn plan(
     if options.has_settings && content.settings.is_none() {
         fail!(Refused: "--settings has nothing to restore, because the backup has no shared settings of this time. It keeps their last 254 versions.");
     }
-    let forecast = destination.look(&content.files)?;
+    let forecast = destination.rehearse(&content.files)?;
     show_plan(operator, options, storage, &content, &forecast);
     if survey.is_replica {
         operator.print(&format!(

@@ -167,7 +167,7 @@ impl Destination {
     ///
     /// # Errors
     /// The snapshots cannot be restored whole.
-    pub fn rehearsal(&mut self, snapshots: &[PathBuf]) -> Outcome<KeyForecast> {
+    pub fn rehearse(&mut self, snapshots: &[PathBuf]) -> Outcome<KeyForecast> {
         let delivery = &mut Delivery::new(&mut self.cluster, &self.context, self.locate.as_mut())?;
         for member in delivery.cluster().members.iter_mut().filter(|member| has_slots(member)) {
             refuse_pause(member, &self.context)?;

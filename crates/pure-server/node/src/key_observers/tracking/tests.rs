@@ -471,7 +471,7 @@ fn keys_of_lost_slots_are_reported() {
         owners.set(kept, Some(NodeKey(0)));
         let mut view = cluster_view(2, owners);
         view.published_at = fixture.host.clock.monotonic;
-        let message = MachineMessage::View { view: Arc::new(view), orders };
+        let message = MachineMessage::View { view: Arc::new(view), view_actions };
         fixture.node.cluster_message(fixture.host.clock, &mut fixture.host, message);
         fixture.settle();
     };

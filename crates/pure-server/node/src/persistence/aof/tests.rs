@@ -617,7 +617,7 @@ fn a_reset_replica_stays_empty_after_a_restart() {
     fixture.run("SET k v");
     let view = std::sync::Arc::new(crate::testing::cluster_view(2, SlotOwners::none()));
     fixture.node.cluster.allow_leaving(shoal_replication::Permit::given_up("CLUSTER RESET"));
-    let message = MachineMessage::View { view, orders: vec![ViewAction::DropAllKeys] };
+    let message = MachineMessage::View { view, view_actions: vec![ViewAction::DropAllKeys] };
     fixture.node.cluster_message(fixture.host.clock, &mut fixture.host, message);
     assert_eq!(commands(&mut fixture, FIRST).last().unwrap(), "FLUSHALL");
     assert_eq!(fixture.host.saves, [0], "the snapshot is empty, too");

@@ -41,7 +41,7 @@ fn show_cluster(node: &mut Fixture, primary_of_old: Option<NodeKey>) {
     view.nodes[1].is_outdated = true;
     view.nodes[1].primary = primary_of_old;
     view.published_at = node.host.clock.monotonic;
-    let message = MachineMessage::View { view: Arc::new(view), orders: Vec::new() };
+    let message = MachineMessage::View { view: Arc::new(view), view_actions: Vec::new() };
     node.node.cluster_message(node.host.clock, &mut node.host, message);
 }
 
