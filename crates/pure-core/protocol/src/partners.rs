@@ -44,11 +44,6 @@ pub fn needs_partners(reply: &[u8]) -> bool {
     ErrorCode::of_reply(reply) == Some(ErrorCode::NeedsPartners)
 }
 
-/// Whether the text of an error is that of [`NEEDS_PARTNERS`].
-pub fn asks_for_partners(text: &[u8]) -> bool {
-    ErrorCode::of(text) == ErrorCode::NeedsPartners
-}
-
 impl Partners {
     /// Returns `None` unless the partner was asked.
     pub fn answer(&self, question: &Question) -> Option<&[u8]> {

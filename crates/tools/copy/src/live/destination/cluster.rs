@@ -12,7 +12,6 @@ use crate::side::{Shard, Side};
 use shoal_formats::destination::CopyRecord;
 use shoal_protocol::command::{Categories, Properties};
 use shoal_protocol::number::parse_i64;
-use shoal_protocol::partners::asks_for_partners;
 use shoal_protocol::{ErrorCode, OutputBuffer, SlotRanges, keys};
 use shoal_source::{ErrorKind, Outcome};
 use shoal_spanning::plans::{Next, Plan, Surroundings, reads_other_keys, uses_all_keys};
@@ -235,7 +234,7 @@ impl Span<'_> {
             let progress = self.attempt.proceed();
             let messages = self.attempt.take_messages();
             match progress {
-                Progress::Failed(Failure::Refused(text)) if asks_for_partners(&text) => {
+                Progress::Failed(Failure::Refused(error)) if error.code() == ErrorCode::NeedsPartners => {
                     self.carry(&messages)?;
                     return Err(Stop::NeedsPartners);
                 }
@@ -356,7 +355,7 @@ fn writes_record(message: &Message) -> bool {
 
 fn stop_of(failure: Failure) -> Stop {
     Stop::Failed(match failure {
-        Failure::Refused(text) if ErrorCode::of(&text) == ErrorCode::SpanTooLarge => {
+        Failure::Refused(text) if text.code() == ErrorCode::SpanTooLarge => {
             return Stop::Result(Box::new(Committed::TooLarge));
         }
         Failure::Refused(text) | Failure::Temporary(text) => error_of(&String::from_utf8_lossy(&text))
