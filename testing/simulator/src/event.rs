@@ -73,6 +73,6 @@ pub(crate) enum Event {
     },
     PartitionEnds(Fault),
     StormEnds,
-    /// [`World::run_until`] has reached its time.
+    /// `World::run_until` has reached its time.
     Stop,
 }

@@ -397,7 +397,7 @@ impl Command {
     }
 }
 
-/// Packs a name of up to eight bytes into one integer, with the case bit set in each byte. [`SHORT_NAMES`]
+/// Packs a name of up to eight bytes into one integer, with the case bit set in each byte. `SHORT_NAMES`
 /// holds only names of letters. For these, two results are equal if and only if the names are equal, ignoring
 /// case.
 #[inline]

@@ -67,7 +67,7 @@ pub fn matches(pattern: &[u8], text: &[u8], case: Case) -> bool {
     }
 }
 
-/// Whether a lookup by name must use [`matches`]. Redis looks up names without `*`, `?` and `[` directly.
+/// Whether a lookup by name must use [`matches()`]. Redis looks up names without `*`, `?` and `[` directly.
 pub fn is_pattern(pattern: &[u8]) -> bool {
     pattern.iter().any(|byte| matches!(byte, b'*' | b'?' | b'['))
 }

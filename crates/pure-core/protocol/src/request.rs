@@ -196,7 +196,7 @@ impl RequestReader {
 
     /// Lets `read` append at most the given number of bytes to the block of a large argument. That saves
     /// filling the space with zeros first. Returns `None` if the block has less room than
-    /// [`DIRECT_MIN_BYTES`].
+    /// `DIRECT_MIN_BYTES`.
     pub fn read_directly<R>(&mut self, read: impl FnOnce(&mut Vec<u8>, usize) -> R) -> Option<R> {
         let State::LargeBody { length, .. } = self.state else { return None };
         let room = length.min(self.large.capacity()).saturating_sub(self.position);

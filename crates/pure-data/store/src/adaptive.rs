@@ -65,7 +65,7 @@ struct Class {
     rate: f32,
 }
 
-/// The state of the policy. It has about 3 KiB, and at most [`GHOSTS_MAX`] bytes of ghosts.
+/// The state of the policy. It has about 3 KiB, and at most `GHOSTS_MAX` bytes of ghosts.
 #[derive(Debug)]
 pub struct Adaptive {
     tick: u16,

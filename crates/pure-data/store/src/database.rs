@@ -313,7 +313,7 @@ impl Database {
         }
     }
 
-    /// Prefetches the entries of the keys that will be looked up next, for at most [`KNOWN_MAX`] keys.
+    /// Prefetches the entries of the keys that will be looked up next, for at most `KNOWN_MAX` keys.
     /// Returns their number.
     pub fn prefetch<'k>(&mut self, keys: impl Iterator<Item = &'k [u8]>) -> usize {
         let mut places = [HashedKey::default(); KNOWN_MAX];

@@ -134,14 +134,14 @@ impl Keyspace {
         self.compression().map(|compression| compression.balance(&self.databases)).unwrap_or_default()
     }
 
-    /// See [`Compression::begin_period`].
+    /// See `Compression::begin_period`.
     pub fn begin_compression_period(&mut self, period_us: u64, room_bytes: u64) {
         if let Some(compression) = &mut self.compression {
             compression.begin_period(&mut self.databases, period_us, room_bytes);
         }
     }
 
-    /// See [`Compression::work`].
+    /// See `Compression::work`.
     pub fn compress(&mut self) {
         if self.compression.take_if(|compression| !compression.work(&mut self.databases)).is_some() {
             self.databases.iter_mut().for_each(Database::drop_candidates);

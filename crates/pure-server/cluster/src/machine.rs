@@ -10,16 +10,16 @@
 //!                                                         5 actions that waited for 3 and 4
 //! ```
 //!
-//! Each part owns its fields, and receives the shared [`State`]. Parts do not call each other; [`effects`]
+//! Each part owns its fields, and receives the shared `State`. Parts do not call each other; `effects`
 //! describes how they ask for work. This file only fixes the order of the parts, and collects their facts for
 //! messages, views and nodes.conf.
 //!
 //! A node announces a change of its own state only after the change is saved and in force. Message headers
 //! follow the tables only after nodes.conf is on disk and the executor has confirmed the view. Votes,
-//! requests for votes and the announcement of a promotion wait for the same two events, as [`Action`]s.
+//! requests for votes and the announcement of a promotion wait for the same two events, as `Action`s.
 //!
 //! The *executor* is the thread that runs commands, and a change is *in force* once the executor has applied
-//! a view that contains it. An [`Effect`] is work that this file does at once for a part. An [`Output`] is
+//! a view that contains it. An `Effect` is work that this file does at once for a part. An [`Output`] is
 //! work for the shell, such as sending a message.
 
 mod announce;

@@ -142,7 +142,7 @@ impl Libraries {
         codes.chain(&self.unusable).cloned().collect()
     }
 
-    /// Runs the code of a library. `limit` limits its memory, and its time to [`LOAD_MAX_MS`].
+    /// Runs the code of a library. `limit` limits its memory, and its time to `LOAD_MAX_MS`.
     ///
     /// # Errors
     /// Returns an error for the client.

@@ -318,7 +318,7 @@ pub struct Session {
     pub no_evict: bool,
     /// The client sent `ASKING`. The next command can use a slot that is being imported.
     pub is_asking: bool,
-    /// The client [keeps order](Choices::keeps_order), and must repeat its requests until it sends READWRITE.
+    /// The client has chosen `keeps_order`, and must repeat its requests until it sends READWRITE.
     pub is_stopped: bool,
     pub is_monitor: bool,
     /// The running command waits. The server reads no further input of this client until it ends.

@@ -60,7 +60,7 @@ impl Record {
         }
     }
 
-    /// [`MARK`], and an array of strings.
+    /// `MARK`, and an array of strings.
     pub fn encode(&self) -> Vec<u8> {
         let mut output = OutputBuffer::new();
         output.extend(MARK);

@@ -8,7 +8,7 @@ use crate::layout::ServersConfig;
 pub struct Settings {
     pub dialect: LinkDialect,
     pub servers: ServersConfig,
-    /// Whether the servers change. The owner then calls [`crate::Upstream::apply_view`].
+    /// Whether the servers change. The owner then calls `crate::Upstream::apply_view`.
     pub has_views: bool,
     pub password: Option<String>,
     /// The database of clients without SELECT.

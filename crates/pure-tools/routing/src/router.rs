@@ -9,8 +9,8 @@
 //!   └──── next_round: pause, load a new map, or give up ◄─── Verdict::Again ──┘
 //! ```
 //!
-//! A request is repeated only if its error proves that it has not run, or if the [`Policy`] says that a second
-//! run does no harm. Requests can overtake each other when one of them is repeated.
+//! A request is repeated only if its error proves that it has not run, or if the [`Policy`] says that a
+//! second run does no harm. Requests can overtake each other when one of them is repeated.
 
 use crate::{FailureSeries, Pace, SlotMap, Trail};
 use shoal_protocol::ErrorCode;
@@ -149,7 +149,8 @@ impl Router {
         if self.policy.may_run_twice { Verdict::Again } else { Verdict::Final }
     }
 
-    /// Takes a request that has not run, because it has no destination or no connection. It is always repeated.
+    /// Takes a request that has not run, because it has no destination or no connection. It is always
+    /// repeated.
     pub fn see_unsent(&mut self, route: &mut Route) {
         // The move can end meanwhile, so the owner is asked again.
         route.ask = None;

@@ -1,8 +1,8 @@
 //! The blocking client of a deployment: a server, a Sentinel group or a cluster.
 //!
 //! It collects requests into one batch for each node, and repeats them through redirections, failovers and
-//! lost connections. The [`Router`] makes all decisions. A tool supplies its [`Servers`], because each has its
-//! own logins, time limits and checks of a server's identity.
+//! lost connections. The [`Router`] makes all decisions. A tool supplies its [`Servers`], because each has
+//! its own logins, time limits and checks of a server's identity.
 
 use crate::client::Client;
 use crate::wait::Waiting;

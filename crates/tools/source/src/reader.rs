@@ -63,7 +63,7 @@ pub trait Recipient: Send + 'static {
 
 /// Takes the bytes of a stream.
 pub trait Sink {
-    /// `bytes` is empty if nothing has arrived within [`POLL_TIME`](crate::tap::LOOK_TIME).
+    /// `bytes` is empty if nothing has arrived within [`POLL_TIME`](crate::tap::POLL_TIME).
     ///
     /// # Errors
     /// The bytes cannot be used, or the reader is no longer needed.

@@ -1,7 +1,7 @@
 //! Puts the unresolved losses of the nodes into words.
 //!
-//! They are not [findings](crate::findings), because starts, probes and the manager act on those, and a loss
-//! must stop none of them.
+//! They are not [findings](crate::findings()), because starts, probes and the manager act on those, and a
+//! loss must stop none of them.
 
 use super::{Remark, Topic};
 use crate::facts::CopyReport;

@@ -171,7 +171,7 @@ pub struct Loaded {
     pub keys: u64,
     /// Keys that had expired and were left out.
     pub expired: u64,
-    /// The databases and names of expired keys, up to [`EXPIRED_NAMES_MAX_BYTES`].
+    /// The databases and names of expired keys, up to `EXPIRED_NAMES_MAX_BYTES`.
     pub expired_names: Vec<(usize, Box<[u8]>)>,
     expired_names_bytes: usize,
     /// Keys that were left out because their collections were empty.

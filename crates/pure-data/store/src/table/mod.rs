@@ -243,7 +243,7 @@ impl<T: Item> Table<T> {
         hashes.for_each(|hash| self.prefetch_item(hash));
     }
 
-    /// Prefetches the memory for look-ups of these keys, for at most [`PREFETCHED_MAX`] keys.
+    /// Prefetches the memory for look-ups of these keys, for at most `PREFETCHED_MAX` keys.
     /// Does nothing for a small table, because the processor's cache already holds it.
     pub fn prefetch_keys<'k>(&self, hasher: &Hasher, keys: impl Iterator<Item = &'k [u8]>) {
         if self.length < PREFETCH_MIN_ITEMS {

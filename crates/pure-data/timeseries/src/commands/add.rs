@@ -257,7 +257,7 @@ pub(crate) fn del(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>
     Ok(())
 }
 
-/// Must precede [`write`] in a command with one sample.
+/// Must precede [`write()`] in a command with one sample.
 #[inline(always)]
 fn prepare(context: &mut KeyContext<'_, '_>, found: Found, key: &[u8], sample: Sample) -> Outcome {
     let has_rules = |series: &Series| !series.rules.is_empty();

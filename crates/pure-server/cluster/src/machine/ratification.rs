@@ -1,8 +1,8 @@
 //! A vote of all shards on a new config epoch.
 //!
 //! Votes of a majority of the primaries are safe because two majorities share a node. A
-//! [provisional primary](super::provisional primary) lacks the knowledge of its predecessor, so it is
-//! *provisional*: it gives no votes, and moves no slots. It asks the leader of every other shard instead.
+//! [provisional primary](super::provisional_primary) lacks the knowledge of its predecessor, so it
+//! gives no votes, and moves no slots. It asks the leader of every other shard instead.
 //! Each leader announces all safe slots of its shard. So after this vote, the provisional primary knows each
 //! slot that another shard has served, and can take the *leftovers* of its predecessor.
 //!

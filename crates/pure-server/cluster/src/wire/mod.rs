@@ -31,7 +31,7 @@ pub const SHOAL_BYTE: usize = 2245;
 /// version 2 a node supports atomic slot migration as a target. Version 3 added light messages, and version 4
 /// added votes on claims of slots. Since version 5 a replica tells its primary which data it holds. Version 6
 /// added sealed messages. Version 7 added provisional primaries, and version 8 transactions across shards.
-/// Version 9 added [`Capability::Ordering`] and [`Capability::Modules`].
+/// Version 9 added `Capability::Ordering` and `Capability::Modules`.
 pub const SHOAL_VERSION: u8 = 9;
 /// The first version with each ability that depends only on the version.
 pub(crate) const CAPABILITY_VERSIONS: [(Capability, u8); 7] = [

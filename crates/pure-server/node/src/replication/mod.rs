@@ -269,13 +269,13 @@ impl Replication {
         self.guard.introduction(base, self.connection().map(PrimaryConnection::standing))
     }
 
-    /// Whether the shell must not read a connection to the primary now. [`Action::Resume`] ends this.
+    /// Whether the shell must not read a connection to the primary now. `Action::Resume` ends this.
     #[inline]
     pub fn holds_input(&self, handle: Handle) -> bool {
         self.connection().is_some_and(|connection| connection.holds(handle))
     }
 
-    /// Accepts the connection that [`Action::ConnectPrimary`] asked for.
+    /// Accepts the connection that `Action::ConnectPrimary` asked for.
     /// Returns `None` if the node has given up this attempt.
     pub fn primary_connected(
         &mut self,
@@ -287,7 +287,7 @@ impl Replication {
         self.replica_link.as_mut()?.connected(below, &mut self.guard, ticket, identity, is_failover)
     }
 
-    /// Handles a failed connection that [`Action::ConnectPrimary`] asked for.
+    /// Handles a failed connection that `Action::ConnectPrimary` asked for.
     pub fn primary_unreachable(&mut self, below: &mut Below<'_>, ticket: u64, failure: &LinkFailure) {
         if self.replica_link.as_mut().is_some_and(|replica_link| replica_link.unreachable(ticket, failure)) {
             self.guard.record_unreachable();

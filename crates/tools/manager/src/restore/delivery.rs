@@ -1,4 +1,5 @@
-//! Brings the requests of a restore to the primaries of their keys, and keeps the facts about these primaries.
+//! Brings the requests of a restore to the primaries of their keys, and keeps the facts about these
+//! primaries.
 
 use crate::client::{CallError, Cluster, LinkedNode};
 use crate::context::{Context, Entry};

@@ -101,7 +101,7 @@ pub enum Node {
     Packed {
         /// The number of elements. The listpack itself may need to count them.
         count: u32,
-        /// See [`crate::types::chain`].
+        /// See `crate::types::chain`.
         is_tried: bool,
         listpack: sharing::Part<Listpack>,
     },

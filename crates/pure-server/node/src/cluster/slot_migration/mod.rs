@@ -188,7 +188,7 @@ impl Migrations {
         self.exports.input(below, &mut self.past, |_| true, &ExportInput::Cancel)
     }
 
-    /// Accepts the connection that [`Action::ConnectTarget`] asked for.
+    /// Accepts the connection that `Action::ConnectTarget` asked for.
     pub fn target_connected(&mut self, below: &mut Below<'_>, ticket: u64, identity: Identity) -> Handle {
         let mut session = below.base.core_mut().new_session(below.now, identity);
         session.kind = ClientKind::Export;
@@ -204,7 +204,7 @@ impl Migrations {
         handle
     }
 
-    /// Handles a failed connection that [`Action::ConnectTarget`] asked for.
+    /// Handles a failed connection that `Action::ConnectTarget` asked for.
     /// `reason` is the error text of the system.
     pub fn target_unreachable(&mut self, below: &mut Below<'_>, ticket: u64, reason: &str) {
         let input = ExportInput::Unreachable(reason.to_owned());

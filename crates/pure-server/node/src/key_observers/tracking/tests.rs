@@ -465,7 +465,7 @@ fn keys_of_lost_slots_are_reported() {
     let moved = key_slot(b"moved");
     let kept = key_slot(b"kept");
     let mut fixture = Fixture::with_configuration(&[("cluster-enabled", "yes")]);
-    let show = |fixture: &mut Fixture, owner: u32, orders: Vec<ViewAction>| {
+    let show = |fixture: &mut Fixture, owner: u32, view_actions: Vec<ViewAction>| {
         let mut owners = SlotOwners::none();
         owners.set(moved, Some(NodeKey(owner)));
         owners.set(kept, Some(NodeKey(0)));

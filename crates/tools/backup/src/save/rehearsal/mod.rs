@@ -1,5 +1,5 @@
 //! One process of `shoal backup` without threads, sockets and clocks, for simulations. All decisions are
-//! those of the shipped [`Recorder`]. The simulation moves the bytes, and chooses when the storage does its
+//! those of the shipped `Recorder`. The simulation moves the bytes, and chooses when the storage does its
 //! work.
 //!
 //! All times here are those of the simulation's monotonic clock, unless they are called `wall_ms`.

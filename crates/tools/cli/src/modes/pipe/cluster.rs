@@ -23,8 +23,8 @@ use std::time::{Duration, Instant};
 
 /// The commands that are sent together have about this size.
 const BATCH_BYTES: usize = 256 * 1024;
-/// The pipe waits only for the nodes to agree on the slots and to load their data. The reported errors can last
-/// much longer, or come from a script. A lost connection ends the pipe, because a command may have run.
+/// The pipe waits only for the nodes to agree on the slots and to load their data. The reported errors can
+/// last much longer, or come from a script. A lost connection ends the pipe, because a command may have run.
 const POLICY: Policy = Policy {
     time_limit_ms: 30_000,
     reported: &[

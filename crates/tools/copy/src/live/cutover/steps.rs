@@ -245,7 +245,10 @@ impl Steps for LiveSteps<'_, '_, '_> {
         for (key, difference) in self.verification.differences(self.session, repair.keys)? {
             if difference == Difference::OpenBucket { other_buckets.add(&key) } else { different.add(&key) }
         }
-        let (Some(key), true) = (&different.first, was_equal) else { return Ok(RepairFacts::NothingNew) };
+        let Some(key) = &different.first else { return Ok(RepairFacts::NothingNew) };
+        if !was_equal {
+            return Ok(RepairFacts::NothingNew);
+        }
         let mut explanation = self.verification.cause(self.session, key.clone())?.to_owned();
         if let Some(change) = self.position().defects.description(Defect::FailedChange) {
             explanation += &format!(" The last failure was {change}.");
