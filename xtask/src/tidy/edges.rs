@@ -77,7 +77,10 @@ const LAYERS: &[Layer] = &[
     shell("console", &["terminal"]),
     // Of `cluster`, it uses only the reader of nodes.conf.
     shell("launcher", &["terminal", "cluster", "config", "system"]),
-    shell("shoal", &["check", "sentinel-shell", "proxy-shell", "cli", "console", "launcher", "copy"]),
+    shell(
+        "shoal",
+        &["transport", "check", "sentinel-shell", "proxy-shell", "cli", "console", "launcher", "copy"],
+    ),
     shell("harness", &["state-machine", "client"]),
     shell("exercise", &["protocol"]),
     shell("linearizability", &[]),
