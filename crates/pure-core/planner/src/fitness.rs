@@ -27,7 +27,7 @@ pub struct Condition {
     pub is_steady: bool,
     /// Protected mode refuses the clients of other machines.
     pub is_protected: bool,
-    /// Clients get the host name of the node, and DNS server may still have its address from before its
+    /// Clients get the host name of the node, and DNS may still have its address from before its
     /// start.
     pub has_new_name: bool,
     /// The most memory that the node may use for data. 0 means no limit.

@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 
 /// Numbers keep this many leading bits, so that a busy node does not send a report for each change.
 const EXACT_BITS: u32 = 5;
-/// The DNS server of Kubernetes remember an address for this time.
+/// The DNS servers of Kubernetes remember an address for this time.
 const NAME_CACHE_MS: u64 = 30_000;
 /// An empty replica is cut off after three times `cluster-replace-after` without an answer of its primary,
 /// but not before this time.
