@@ -269,7 +269,8 @@ fn an_unrelated_node_at_the_address_of_a_primary_gets_no_key() {
         [2, 1].map(|count| Cluster::start(vec![Cluster::setup(Kind::Shoal); count]));
     cluster.join(2);
     unrelated_nodes.join(1);
-    let (source, unrelated) = (Server::shoal(""), &unrelated_nodes.nodes[0]);
+    let source = Server::shoal("");
+    let unrelated = &unrelated_nodes.nodes[0];
     call(&source, &format!("MSET {} 1 {} 2", key_of(0, 2, 0), key_of(1, 2, 0)));
     let (first, second) = (&cluster.nodes[0], &cluster.nodes[1]);
     call(second, &format!("CONFIG SET cluster-announce-port {}", unrelated.port()));

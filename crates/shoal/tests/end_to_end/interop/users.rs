@@ -76,7 +76,8 @@ const WAYS: [[Kind; 3]; 2] =
 
 /// Compares the users of each server with those of the one before it. `save` writes the file.
 fn check_exchange(mut server: Server, kinds: [Kind; 3], save: &[&str]) {
-    let (mut lines, first_permissions) = (list(&server), permissions(&server));
+    let mut lines = list(&server);
+    let first_permissions = permissions(&server);
     assert_eq!(lines.len(), USERS.len() + 1);
     assert!(first_permissions.len() > REQUESTS.len(), "{first_permissions:#?}");
     for kind in &kinds[1..] {

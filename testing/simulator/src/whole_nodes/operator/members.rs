@@ -74,7 +74,8 @@ impl Operator {
 
     /// A failover needs voters that know the old primary. So a node is forgotten only after all nodes know its successor.
     fn commands_to_forget(&self, cluster: &Cluster) -> Vec<(usize, String)> {
-        let (views, mut commands) = (cluster.views().unwrap_or_default(), Vec::new());
+        let views = cluster.views().unwrap_or_default();
+        let mut commands = Vec::new();
         for &id in &self.removed {
             let is_needed = |view: &ClusterView| {
                 let primary = view.my_facts().and_then(|facts| view.node(facts.primary?));

@@ -47,7 +47,8 @@ impl Workers {
             1 => (format!("BLPOP {} 0", lists.join(" ")), rng.index(lists.len())),
             _ => (format!("BRPOP {} 0", lists.join(" ")), rng.index(lists.len())),
         };
-        let (list, caller) = (lists.swap_remove(position), Caller::new(ACTOR));
+        let list = lists.swap_remove(position);
+        let caller = Caller::new(ACTOR);
         self.waiting = Some(Worker {
             command,
             list,
