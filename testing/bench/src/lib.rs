@@ -20,9 +20,11 @@ mod disk_tier;
 mod durability;
 mod elements;
 mod everysec;
+mod expiry;
 mod failover;
 mod forwarding;
 mod fragments;
+mod grid;
 mod headline;
 pub mod hostile;
 mod idle;
@@ -92,6 +94,12 @@ pub struct Size {
     pub command_round: Duration,
     /// The CPU time of one wave of such a round, with its preparation. Slow commands get fewer connections.
     pub command_wave: Duration,
+    /// The texts that the name of a cell of `grid` must all contain.
+    pub cells: &'static [String],
+    /// The time that a server gets in one round of one cell.
+    pub cell_round: Duration,
+    /// The time for which `expiry` waits for the reports of a server.
+    pub expiry_watch: Duration,
     /// `sizes` takes one of this many size classes, and loads about this much data for each value.
     pub class_step: usize,
     pub class_mib: u64,
@@ -128,6 +136,9 @@ const FULL: Size = Size {
     commands: &[],
     command_round: Duration::from_millis(20),
     command_wave: Duration::from_millis(10),
+    cells: &[],
+    cell_round: Duration::from_millis(30),
+    expiry_watch: Duration::from_secs(30),
     class_step: 1,
     class_mib: 48,
     defrag_keys: 1_400_000,
@@ -154,6 +165,9 @@ const QUICK: Size = Size {
     commands: &[],
     command_round: Duration::ZERO,
     command_wave: Duration::from_millis(2),
+    cells: &[],
+    cell_round: Duration::from_millis(15),
+    expiry_watch: Duration::from_secs(2),
     class_step: 12,
     class_mib: 16,
     // Fewer keys would waste less than `active-defrag-ignore-bytes`.
@@ -200,7 +214,7 @@ enum Measure {
     Both(fn(&str, &str, Size) -> Outcome<Vec<Row>>),
 }
 
-const PARTS: [(&str, Measure, Peers); 44] = [
+const PARTS: [(&str, Measure, Peers); 46] = [
     ("headline", Measure::One(headline::measure), NEWEST),
     ("speed", Measure::One(speed::measure), REDIS),
     ("types", Measure::One(types::measure), REDIS),
@@ -233,6 +247,8 @@ const PARTS: [(&str, Measure, Peers); 44] = [
     ("settings", Measure::One(settings::measure), NEWEST),
     ("workloads", Measure::One(workloads::measure), NEWEST),
     ("commands", Measure::One(sweep::measure), NEWEST),
+    ("grid", Measure::One(grid::measure), NEWEST),
+    ("expiry", Measure::One(expiry::measure), NEWEST),
     ("modules", Measure::One(modules::measure), NONE),
     ("series", Measure::Long(series::measure), REDIS_8),
     ("sizes", Measure::One(sizes::measure), NEWEST),
@@ -263,6 +279,10 @@ pub struct Options {
     /// documents.
     #[arg(long, value_name = "NAME,NAME", value_delimiter = ',')]
     commands: Vec<String>,
+    /// Measure only the cells of the part `grid` whose names contain all these texts. Does not change the
+    /// documents.
+    #[arg(long, value_name = "TEXT,TEXT", value_delimiter = ',')]
+    cells: Vec<String>,
     /// The sizes of the datasets in the part `snapshots` [default: 1]. The machine needs twice as much
     /// memory.
     #[arg(long, value_name = "GIB,GIB", value_delimiter = ',', value_parser = clap::value_parser!(u16).range(1..))]
@@ -305,7 +325,8 @@ pub struct Options {
 /// documents.
 pub fn run(options: Options) -> Outcome<()> {
     let size = options.size();
-    let renews_documents = !options.quick && options.commands.is_empty() && options.tier_keys.is_none();
+    let is_selection = !options.commands.is_empty() || !options.cells.is_empty();
+    let renews_documents = !options.quick && !is_selection && options.tier_keys.is_none();
     let Options { json, only, profile, binary, baseline, dist_binary, render, .. } = options;
     if render {
         return page::write(&results::read()?);
@@ -361,6 +382,7 @@ impl Options {
         size.records = self.records.clone().leak();
         size.timeseries_module = self.timeseries_module.clone().map(|path| &*path.leak());
         size.commands = self.commands.clone().leak();
+        size.cells = self.cells.clone().leak();
         if !self.snapshot_gib.is_empty() {
             size.snapshot_mib =
                 Vec::leak(self.snapshot_gib.iter().map(|&gib| u64::from(gib) << 10).collect());

@@ -69,7 +69,7 @@ pub struct TlsPort {
     pub port: Port,
     /// The port, and the files of the authority, the certificate and the key.
     values: [String; 4],
-    _certificates: Certificates,
+    pub certificates: Certificates,
 }
 
 impl TlsPort {
@@ -77,7 +77,7 @@ impl TlsPort {
         let (port, certificates) = (Port::reserve()?, Certificates::new("test"));
         let [ca, certificate, key] = certificates.paths();
         let values = [port.number().to_string(), ca, certificate, key];
-        Ok(Self { port, values, _certificates: certificates })
+        Ok(Self { port, values, certificates })
     }
 
     pub fn server_options(&self) -> [&str; 8] {
