@@ -18,8 +18,9 @@ use std::marker::PhantomData;
 use std::ops::Deref;
 use std::sync::Arc;
 
-/// A string of more bytes is freed in the background.
-pub(crate) const LAZY_FREE_BYTES: usize = 64 * 1024;
+/// A string of more bytes is freed in the background. For a shorter one, waking that thread would cost more,
+/// and the next value could not reuse its pages.
+pub(crate) const LAZY_FREE_BYTES: usize = 1024 * 1024;
 
 /// More allocations than this are freed in the background.
 pub(crate) const LAZY_FREE_EFFORT: usize = 64;

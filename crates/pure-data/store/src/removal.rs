@@ -4,8 +4,6 @@ use crate::keyspace::{LAZY_FREE_BYTES, LAZY_FREE_EFFORT};
 use crate::removed::Removed;
 use std::fmt::Debug;
 
-/// The most memory that one removal frees at once.
-const AT_ONCE_MAX_BYTES: usize = 16 * LAZY_FREE_BYTES;
 /// The number of collected parts that are measured. Measuring all would take about as long as freeing them.
 const MEASURED_MAX: usize = 64;
 
@@ -31,7 +29,7 @@ impl<T: Debug + Send + 'static> Removal<T> {
             let (effort, bytes) = measure(&part);
             self.measured = (self.measured.0 + effort, self.measured.1 + bytes);
             if self.parts.is_empty() {
-                if self.measured.0 <= LAZY_FREE_EFFORT && self.measured.1 <= AT_ONCE_MAX_BYTES {
+                if self.measured.0 <= LAZY_FREE_EFFORT && self.measured.1 <= LAZY_FREE_BYTES {
                     return;
                 }
                 self.measured = (effort, bytes);
