@@ -357,20 +357,29 @@ impl Listpack {
             let head = Encoded::of(element);
             let content = content_of(element);
             bytes.push(head.as_slice());
-            bytes.push(content);
+            if content.len() < LONG_CONTENT_BYTES {
+                bytes.push(content);
+            } else {
+                self.append_encoded(&[std::mem::replace(&mut bytes, Scratch::new()).as_slice(), content]);
+            }
             let length = head.as_slice().len() + content.len();
             bytes.push(write_back_length(length, &mut [0; BACK_LENGTH_MAX]));
             added += 1;
         }
-        let bytes = bytes.as_slice();
-        let grows_to = self.byte_len() + bytes.len();
-        assert!(grows_to <= MAX_BYTES, "a listpack of {grows_to} bytes");
-        self.bytes.splice(self.end(), 0, &[bytes]);
+        self.append_encoded(&[bytes.as_slice()]);
         let count = match self.stored_count() {
             UNCOUNTED => UNCOUNTED,
             count => (usize::from(count) + added).min(usize::from(UNCOUNTED)) as u16,
         };
         self.write_header(count);
+    }
+
+    /// Puts bytes before the end mark. The caller must update the header.
+    #[inline]
+    fn append_encoded<const COUNT: usize>(&mut self, pieces: &[&[u8]; COUNT]) {
+        let grows_to = self.byte_len() + pieces.iter().map(|piece| piece.len()).sum::<usize>();
+        assert!(grows_to <= MAX_BYTES, "a listpack of {grows_to} bytes");
+        self.bytes.splice(self.end(), 0, pieces);
     }
 
     /// Inserts a string at the front.
@@ -529,6 +538,8 @@ struct Scratch {
     large: Vec<u8>,
 }
 
+/// A longer string goes directly into the listpack, so that it is copied only once.
+const LONG_CONTENT_BYTES: usize = 512;
 /// Elements of up to this many bytes in total need no allocation.
 const SCRATCH_BYTES: usize = 256;
 

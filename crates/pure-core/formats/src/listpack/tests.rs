@@ -8,6 +8,17 @@ fn texts(listpack: &Listpack) -> Vec<String> {
 }
 
 #[test]
+fn several_elements_are_appended_like_single_ones() {
+    let lengths = [3, LONG_CONTENT_BYTES, 0, LONG_CONTENT_BYTES - 1, 300, 70_000, 70_000];
+    let texts = lengths.map(|length| vec![b'a' + length as u8 % 26; length]);
+    let mut together = Listpack::new();
+    together.extend(texts.iter().map(|text| Element::of(text)));
+    let mut singly = Listpack::new();
+    texts.iter().for_each(|text| singly.push_element(Element::of(text)));
+    assert!(together.as_bytes() == singly.as_bytes());
+}
+
+#[test]
 fn the_bytes_are_those_of_redis() {
     // The bytes come from DUMP of Redis 7.0, for `HSET h a 1` and `RPUSH l 4095 4096 -1`.
     let hash: Listpack = [&b"a"[..], b"1"].into_iter().collect();

@@ -355,7 +355,11 @@ fn propagate_rewritten(
     kept: Option<&Rewritten>,
     id: Option<(usize, &[u8])>,
 ) {
-    let mut rewritten = OwnedRequest::new::<[&[u8]; 0]>([]);
+    /// The room for an ID and a limit, which can be longer than the words that they replace.
+    const NEW_WORDS_BYTES: usize = 84;
+    let copied = (0..request.len()).filter(|position| request.shared(*position).is_none());
+    let copied_bytes: usize = copied.map(|position| request.argument(position).len()).sum();
+    let mut rewritten = OwnedRequest::with_capacity(request.len(), copied_bytes + NEW_WORDS_BYTES);
     for position in 0..request.len() {
         match (kept, id) {
             (Some((at, word)), _) if *at == position => rewritten.push(word),
