@@ -187,8 +187,12 @@ impl<'a> Reply<'a> {
     /// Writes a bulk string.
     pub fn bulk(&mut self, bytes: &[u8]) {
         self.header(b'$', bytes.len() as i64);
-        self.output.tail.reserve(bytes.len() + 2);
-        self.output.tail.extend_from_slice(bytes);
+        if bytes.len() < buffer::BLOCK_BYTES {
+            self.output.tail.reserve(bytes.len() + 2);
+            self.output.tail.extend_from_slice(bytes);
+        } else {
+            self.output.extend_long(bytes);
+        }
         self.output.extend(b"\r\n");
     }
 
@@ -464,6 +468,22 @@ mod tests {
             assert_eq!(written(false, write), *resp2);
             assert_eq!(written(true, write), *resp3);
         }
+    }
+
+    #[test]
+    fn a_long_string_can_be_the_first_element_of_an_unknown_number_and_needs_no_room() {
+        let text = "x".repeat(buffer::BLOCK_BYTES);
+        let mut output = OutputBuffer::new();
+        output.extend(b"+earlier\r\n");
+        let guarded = output.begin_guard(ReplyRoom { bytes: 1, is_copied: false });
+        let mut reply = Reply::new(&mut output, false);
+        let length = reply.deferred();
+        reply.bulk(text.as_bytes());
+        reply.finish_array(length, 1);
+        assert!(output.end_guard(guarded));
+        let expected = format!("+earlier\r\n*1\r\n${}\r\n{text}\r\n", text.len());
+        assert_eq!(output.len(), expected.len());
+        assert!(output.to_vec() == expected.as_bytes());
     }
 
     #[test]

@@ -12,7 +12,8 @@ const WRITTEN_PER_TURN_BYTES: usize = 1024 * 1024;
 const SENDING_US: u64 = 500;
 const LITTLE_BYTES: usize = 16 * 1024;
 /// New output begins to leave in its turn also after that time. So its client can work on the first replies.
-const FIRST_BYTES: usize = 80 * 1024;
+/// A usual cached page fits, and needs no second call.
+const FIRST_BYTES: usize = 160 * 1024;
 
 impl<L: Copy + Send + 'static> Sockets<L> {
     /// Sends the new output of all connections. Then closes those that have ended, and accepts new ones.

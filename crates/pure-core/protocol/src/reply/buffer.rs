@@ -177,6 +177,21 @@ impl OutputBuffer {
         }
     }
 
+    /// Copies a long string into a block of its own, after its header. An insertion before it then need not
+    /// move it.
+    #[inline(never)]
+    pub(super) fn extend_long(&mut self, bytes: &[u8]) {
+        // The guard sees one block, so the header of a value cannot use up its room.
+        let added_bytes = self.tail.len() + bytes.len();
+        if !self.guard.admit(added_bytes) {
+            return self.tail.clear();
+        }
+        self.sealed_bytes += added_bytes;
+        let mut before = std::mem::take(&mut self.tail);
+        before.shrink_to_fit();
+        self.sealed.extend([Block::Owned(before), Block::Owned(bytes.to_vec())]);
+    }
+
     /// Appends a shared value, by reference if it is large.
     pub fn extend_shared(&mut self, bytes: &SharedBytes) {
         if bytes.len() < SHARE_FROM_BYTES {
