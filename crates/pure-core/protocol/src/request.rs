@@ -47,10 +47,6 @@ const DOUBLING_MAX_BYTES: usize = 128 * 1024;
 const LARGE_ARGUMENT_STEP_BYTES: usize = 1024 * 1024;
 /// The first step. A client must send as much as it gets for a longer step.
 const LARGE_ARGUMENT_FIRST_BYTES: usize = 64 * 1024;
-/// Less of a large argument is read together with the bytes after it.
-const DIRECT_MIN_BYTES: usize = 64 * 1024;
-/// The bytes that are read together with the end of a large argument.
-const AFTER_LARGE_BYTES: usize = 1024;
 /// The maximum number of arguments before authentication.
 const UNAUTHENTICATED_MAX_ARGUMENTS: i64 = 10;
 /// The maximum length of an argument before authentication.
@@ -156,16 +152,11 @@ impl RequestReader {
     pub fn space(&mut self) -> &mut [u8] {
         self.release();
         if let State::LargeBody { length, .. } = self.state {
-            let have = self.large.len();
-            // The block grows in steps, so a client must send bytes before it can use much memory.
-            let filled = self.position_in_large();
-            let step = filled.clamp(LARGE_ARGUMENT_FIRST_BYTES, LARGE_ARGUMENT_STEP_BYTES);
-            let target = length.min(have.max(filled + step));
-            if self.large.len() < target {
-                self.large.reserve_exact(size_class(target).min(length) - have);
-                self.large.resize(target, 0);
+            let end = self.reserve_large(length);
+            if self.large.len() < end {
+                self.large.resize(end, 0);
             }
-            return &mut self.large[filled..];
+            return &mut self.large[self.position..];
         }
         if self.start > 0
             && (self.start == self.filled || self.buffer.len() - self.filled < READ_CHUNK_BYTES / 4)
@@ -184,55 +175,60 @@ impl RequestReader {
         &mut self.buffer[self.filled..]
     }
 
-    /// Like [`RequestReader::space`]. If the space reaches the end of a large argument, a second one takes
-    /// some bytes after it. So a pipeline of large arguments needs one read for each, and hardly any copying.
-    pub fn spaces(&mut self) -> [&mut [u8]; 2] {
-        let State::LargeBody { length, .. } = self.state else { return [self.space(), &mut []] };
-        self.space();
-        let end = if self.large.len() == length { self.filled + AFTER_LARGE_BYTES } else { self.filled };
-        let end = end.min(self.buffer.len());
-        [&mut self.large[self.position..], &mut self.buffer[self.filled..end]]
-    }
-
     /// Lets `read` append at most the given number of bytes to the block of a large argument. That saves
-    /// filling the space with zeros first. Returns `None` if the block has less room than
-    /// `DIRECT_MIN_BYTES`.
+    /// filling the space with zeros first. Returns `None` unless a part of a large argument is missing.
     pub fn read_directly<R>(&mut self, read: impl FnOnce(&mut Vec<u8>, usize) -> R) -> Option<R> {
         let State::LargeBody { length, .. } = self.state else { return None };
-        let room = length.min(self.large.capacity()).saturating_sub(self.position);
-        if room < DIRECT_MIN_BYTES {
+        if self.position == length {
             return None;
         }
         self.large.truncate(self.position);
+        self.reserve_large(length);
+        let room = length.min(self.large.capacity()) - self.position;
         let result = read(&mut self.large, room);
         self.position = self.large.len();
         Some(result)
     }
 
-    /// Adds the `count` bytes that the caller has written to the spaces.
-    pub fn advance(&mut self, mut count: usize) {
-        if matches!(self.state, State::LargeBody { .. }) {
-            let in_block = count.min(self.large.len() - self.position);
-            self.position += in_block;
-            count -= in_block;
+    /// The number of bytes that have arrived of a large argument, while the reader is in one.
+    pub fn large_arrived_bytes(&self) -> Option<usize> {
+        matches!(self.state, State::LargeBody { .. }).then_some(self.position)
+    }
+
+    /// Takes the bytes of the current large argument from the front of `bytes`. Returns the block if it is
+    /// complete then.
+    pub fn feed_large(&mut self, bytes: &mut &[u8]) -> Option<&SharedBytes> {
+        let State::LargeBody { length, .. } = self.state else { return None };
+        while !bytes.is_empty() && self.position < length {
+            self.read_directly(|block, room| {
+                block.extend_from_slice(bytes.split_off(..room.min(bytes.len())).unwrap_or_default());
+            });
         }
-        self.filled = (self.filled + count).min(self.buffer.len());
+        if self.position < length {
+            return None;
+        }
+        self.finish_large();
+        self.words.blocks.last()
+    }
+
+    /// Adds the `count` bytes that the caller has written to the space.
+    pub fn advance(&mut self, count: usize) {
+        if matches!(self.state, State::LargeBody { .. }) {
+            self.position = (self.position + count).min(self.large.len());
+        } else {
+            self.filled = (self.filled + count).min(self.buffer.len());
+        }
     }
 
     /// Appends bytes that the caller already has.
     pub fn feed(&mut self, mut bytes: &[u8]) {
+        self.feed_large(&mut bytes);
         while !bytes.is_empty() {
             let space = self.space();
             let count = space.len().min(bytes.len());
             space[..count].copy_from_slice(&bytes[..count]);
             self.advance(count);
             bytes = &bytes[count..];
-            if let State::LargeBody { length, .. } = self.state {
-                if self.position_in_large() < length {
-                    continue;
-                }
-                self.finish_large();
-            }
         }
     }
 
@@ -521,6 +517,18 @@ impl RequestReader {
                 self.filled = 0;
             }
         }
+    }
+
+    /// Makes room in the block of a large argument, and returns the end of that room. The block grows in
+    /// steps, so a client must send bytes before it can use much memory.
+    fn reserve_large(&mut self, length: usize) -> usize {
+        let arrived = self.position_in_large();
+        let step = arrived.clamp(LARGE_ARGUMENT_FIRST_BYTES, LARGE_ARGUMENT_STEP_BYTES);
+        let end = length.min(arrived + step);
+        if self.large.capacity() < end {
+            self.large.reserve_exact(size_class(end).min(length) - self.large.len());
+        }
+        end
     }
 
     /// In the state `LargeBody`, the position counts the bytes of the block.

@@ -4,11 +4,13 @@ use super::encoded;
 use shoal_config::Config;
 use shoal_formats::ReplicationPlace;
 use shoal_formats::aof::{BlockHead, PREVIOUS_SIZE_PREFIX};
-use shoal_protocol::block_bytes;
+use shoal_protocol::Pieces;
 use shoal_state_machine::Now;
 
-/// The maximum capacity that the buffer keeps after a flush.
+/// The maximum capacity that the buffer keeps after any flush.
 const BUFFER_KEPT_BYTES: usize = 1024 * 1024;
+/// It keeps up to this much while each flush uses a quarter of it, because new pages are expensive.
+const BUSY_BUFFER_KEPT_BYTES: usize = 8 * 1024 * 1024;
 
 #[derive(Debug, Default)]
 pub struct AofBuffer {
@@ -17,7 +19,9 @@ pub struct AofBuffer {
     pub has_result_of_sender: bool,
     /// A file is open and receives the effects.
     is_open: bool,
-    buffer: Vec<u8>,
+    buffer: Pieces,
+    /// The limit for large values in the buffer and in the shell's queue. Further ones are copied.
+    shared_max_bytes: usize,
     /// The length of the timestamp at the start of the buffer.
     /// Tools cut a file there, so it stays outside of the block.
     timestamp_bytes: usize,
@@ -65,7 +69,7 @@ impl AofBuffer {
     }
 
     pub fn memory_bytes(&self) -> u64 {
-        block_bytes(self.buffer.capacity()) as u64 + self.queue_memory_bytes
+        self.buffer.memory_bytes() as u64 + self.queue_memory_bytes
     }
 
     /// Sets the time for the timestamps of the commands that follow.
@@ -94,7 +98,7 @@ impl AofBuffer {
 
     /// Takes no more effects, and discards the buffer. Returns whether a file was open.
     pub fn close(&mut self) -> bool {
-        self.buffer = Vec::new();
+        self.buffer = Pieces::default();
         self.selected_database = None;
         self.place = None;
         self.has_old_place = false;
@@ -105,7 +109,7 @@ impl AofBuffer {
 
     /// Adds loaded commands that were cut off the file, because their checksum had covered lost bytes.
     pub fn append_again(&mut self, commands: &[u8]) {
-        self.buffer.extend_from_slice(commands);
+        self.buffer.extend(commands);
     }
 
     /// Makes the buffer a block with a checksum. The disk has all bytes up to the position `synced_bytes`.
@@ -114,39 +118,51 @@ impl AofBuffer {
             self.insert(format!("{PREVIOUS_SIZE_PREFIX}{size}\r\n").as_bytes());
         }
         let unsynced_bytes = self.taken_bytes.saturating_sub(synced_bytes) + self.timestamp_bytes as u64;
-        self.insert(&BlockHead::of(&[&self.buffer[self.timestamp_bytes..]], unsynced_bytes).to_line());
+        let head = match self.buffer.as_slice() {
+            Some(bytes) => BlockHead::of(&[&bytes[self.timestamp_bytes..]], unsynced_bytes),
+            None => {
+                BlockHead::of(&Vec::from_iter(self.buffer.slices_after(self.timestamp_bytes)), unsynced_bytes)
+            }
+        };
+        self.insert(&head.to_line());
     }
 
     /// Removes the bytes for the shell. The caller returns them with [`AofBuffer::written`].
-    pub fn take(&mut self) -> Vec<u8> {
+    pub fn take(&mut self) -> Pieces {
         self.taken_bytes = self.position();
         self.timestamp_bytes = 0;
         std::mem::take(&mut self.buffer)
     }
 
     /// Reuses the memory of bytes that the shell has received.
-    pub fn written(&mut self, mut bytes: Vec<u8>, queued_bytes: u64, queue_memory_bytes: u64) {
+    pub fn written(&mut self, mut bytes: Pieces, queued_bytes: u64, queue_memory_bytes: u64) {
         self.queued_bytes = queued_bytes;
         self.queue_memory_bytes = queue_memory_bytes;
-        if bytes.capacity() <= BUFFER_KEPT_BYTES {
+        let own_bytes = bytes.len() - bytes.shared_bytes();
+        if bytes.capacity_bytes() <= (4 * own_bytes).clamp(BUFFER_KEPT_BYTES, BUSY_BUFFER_KEPT_BYTES) {
             bytes.clear();
             self.buffer = bytes;
         }
     }
 
+    pub(super) fn set_shared_max_bytes(&mut self, max_bytes: usize) {
+        self.shared_max_bytes = max_bytes;
+    }
+
     /// Adds a command to the buffer. `command` is the command in the format of the file.
-    pub(super) fn append(&mut self, database: usize, command: &[u8]) {
+    pub(super) fn append(&mut self, database: usize, command: &Pieces) {
         if let Some(now_s) = self.now_s.filter(|now_s| *now_s > self.noted_s && self.is_empty()) {
             self.noted_s = now_s;
-            self.buffer.extend_from_slice(format!("#TS:{now_s}\r\n").as_bytes());
+            self.buffer.extend(format!("#TS:{now_s}\r\n").as_bytes());
             self.timestamp_bytes = self.buffer.len();
         }
         let start = self.buffer.len();
         if self.selected_database != Some(database) {
             self.selected_database = Some(database);
-            self.buffer.extend(encoded(&["SELECT", &database.to_string()]));
+            self.buffer.extend(&encoded(&["SELECT", &database.to_string()]));
         }
-        self.buffer.extend_from_slice(command);
+        let queued_bytes = usize::try_from(self.queued_bytes).unwrap_or(usize::MAX);
+        self.buffer.append(command, self.shared_max_bytes.saturating_sub(queued_bytes));
         if let Some(place) = &mut self.place {
             place.offset += (self.buffer.len() - start) as u64;
         }
@@ -172,12 +188,12 @@ impl AofBuffer {
             self.insert(ReplicationPlace::END);
         }
         if let Some(place) = place {
-            self.buffer.extend_from_slice(place.to_string().as_bytes());
+            self.buffer.extend(place.to_string().as_bytes());
         }
     }
 
     /// Puts an annotation before the buffered commands.
     fn insert(&mut self, line: &[u8]) {
-        self.buffer.splice(self.timestamp_bytes..self.timestamp_bytes, line.iter().copied());
+        self.buffer.insert(self.timestamp_bytes, line);
     }
 }

@@ -3,7 +3,7 @@
 
 use shoal_cluster::SlotSet;
 use shoal_protocol::slot::key_slot;
-use shoal_protocol::{Command, Request, block_bytes, keys};
+use shoal_protocol::{Command, Pieces, Request, block_bytes, keys};
 
 #[derive(Debug, Default)]
 pub struct ExportedChanges {
@@ -57,7 +57,7 @@ impl ExportedChanges {
         database: usize,
         command: Option<&'static Command>,
         request: &Request<'_>,
-        bytes: &[u8],
+        bytes: &Pieces,
     ) {
         let named = || {
             Command::lookup(request.argument(0))

@@ -22,7 +22,7 @@ pub use stream::StreamLog;
 use shoal_config::Config;
 use shoal_protocol::command::Properties;
 use shoal_protocol::value::encode_request;
-use shoal_protocol::{Command, CommandId, OwnedRequest, Request, keys};
+use shoal_protocol::{Command, CommandId, OwnedRequest, Pieces, Request, keys};
 use shoal_replication::{ChangedKeys, ReplicationId};
 use shoal_state_machine::Now;
 use shoal_store::Effects;
@@ -30,6 +30,9 @@ use shoal_store::context::Propagation;
 
 /// The maximum capacity of the reusable buffer. A larger buffer is freed.
 const SCRATCH_KEPT_BYTES: usize = 64 * 1024;
+
+/// Each receiver shares at most this part of `maxmemory` (1/64) with the keys.
+const SHARED_PART: u64 = 64;
 
 /// The receivers of an effect. A script can exclude some of them with `redis.set_repl`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -80,7 +83,7 @@ pub struct ChangeLog {
     recipients: Recipients,
     collected: Vec<Collected>,
     /// A reusable buffer for encoding commands.
-    scratch: Vec<u8>,
+    scratch: Pieces,
 }
 
 impl ChangeLog {
@@ -94,8 +97,14 @@ impl ChangeLog {
             is_collecting: false,
             recipients: Recipients::ALL,
             collected: Vec::new(),
-            scratch: Vec::new(),
+            scratch: Pieces::default(),
         }
+    }
+
+    /// Updates the state that is derived from the configuration.
+    pub fn configure(&mut self, config: &Config) {
+        self.stream.set_shared_max_bytes(shared_max_bytes(config));
+        self.aof.set_shared_max_bytes(shared_max_bytes(config));
     }
 
     /// Whether there is any receiver of effects.
@@ -322,8 +331,7 @@ impl ChangeLog {
         if self.records_keys && !is_removal {
             self.record_keys(command, request);
         }
-        self.scratch.clear();
-        encode(request, &mut self.scratch);
+        self.scratch.encode(request);
         if recipients.replicas && self.stream.takes_effects() {
             let own_name = if command.is_none() { request.argument(0) } else { &[] };
             // As in Redis, the first effect of a transaction selects its database after MULTI.
@@ -339,8 +347,9 @@ impl ChangeLog {
         if recipients.replicas && self.exported.takes_effects() {
             self.exported.append(database, command, request, &self.scratch);
         }
-        if self.scratch.capacity() > SCRATCH_KEPT_BYTES {
-            self.scratch = Vec::new();
+        self.scratch.clear();
+        if self.scratch.capacity_bytes() > SCRATCH_KEPT_BYTES {
+            self.scratch = Pieces::default();
         }
     }
 
@@ -379,18 +388,18 @@ pub fn encoded(words: &[impl AsRef<[u8]>]) -> Vec<u8> {
     bytes
 }
 
-/// Appends a command in the format of client requests.
-fn encode(request: &Request<'_>, bytes: &mut Vec<u8>) {
-    let mut digits = itoa::Buffer::new();
-    bytes.push(b'*');
-    bytes.extend_from_slice(digits.format(request.len()).as_bytes());
-    bytes.extend_from_slice(b"\r\n");
-    for word in request.iter() {
-        bytes.push(b'$');
-        bytes.extend_from_slice(digits.format(word.len()).as_bytes());
-        bytes.extend_from_slice(b"\r\n");
-        bytes.extend_from_slice(word);
-        bytes.extend_from_slice(b"\r\n");
+/// The length of the large values that the stream, and also the append-only file, may share with their keys.
+///
+/// A shared value counts as the memory of the log, because deleting its key would free nothing. So the data
+/// can exceed `maxmemory` by this much, while the process needs no more than with copies. Compression and the
+/// disk tier would have to wait for the log.
+fn shared_max_bytes(config: &Config) -> usize {
+    if config.value_compression || config.disk_tier_size_bytes > 0 {
+        return 0;
+    }
+    match config.maxmemory_bytes {
+        0 => usize::MAX,
+        limit => usize::try_from(limit / SHARED_PART).unwrap_or(usize::MAX),
     }
 }
 
@@ -411,7 +420,7 @@ mod tests {
         log.close_transaction();
         let select = encoded(&["SELECT", "2"]);
         let [multi, a, b, exec] = ["MULTI", "A", "B", "EXEC"].map(|word| encoded(&[word]));
-        assert_eq!(log.aof.take(), [&select[..], &a].concat());
+        assert_eq!(log.aof.take().to_vec(), [&select[..], &a].concat());
         assert_eq!(*log.stream.bytes().slices(1, 1)[0], [multi, select, a, b, exec].concat());
     }
 }

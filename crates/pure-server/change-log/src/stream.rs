@@ -25,6 +25,7 @@ use super::encoded;
 use super::marks::Marks;
 use shoal_formats::ReplicationPlace;
 use shoal_formats::rdb::LINEAGE_AUX;
+use shoal_protocol::Pieces;
 use shoal_replication::{Lineage, ReplicationId, Resume, Stream};
 use shoal_state_machine::Rng;
 use shoal_store::snapshot::Loaded;
@@ -248,7 +249,7 @@ impl StreamLog {
     }
 
     /// Appends a command, after SELECT if it needs another database. `is_change` is false for a message.
-    pub(super) fn append(&mut self, database: Option<usize>, command: &[u8], is_change: bool) {
+    pub(super) fn append(&mut self, database: Option<usize>, command: &Pieces, is_change: bool) {
         // The time is the same for all commands of a transaction, so no mark gets between them.
         if self.marks.is_due() {
             self.append_mark();
@@ -258,7 +259,7 @@ impl StreamLog {
         {
             self.append_words(&["SELECT", &database.to_string()]);
         }
-        self.bytes.append(command);
+        self.bytes.append_pieces(command);
         if is_change {
             self.changed_until = self.offset();
         }
@@ -276,8 +277,8 @@ impl StreamLog {
     }
 
     /// Appends applied bytes of the primary's stream. `database` is selected after them.
-    pub fn append_followed(&mut self, bytes: &[u8], database: usize, has_changes: bool) {
-        self.bytes.append(bytes);
+    pub fn append_followed(&mut self, bytes: &Pieces, database: usize, has_changes: bool) {
+        self.bytes.append_pieces(bytes);
         if has_changes {
             self.received_until = self.offset();
         }
@@ -295,6 +296,10 @@ impl StreamLog {
     /// Makes the next effect select its database, because a new replica begins here.
     pub fn select_again(&mut self) {
         self.selected_database = None;
+    }
+
+    pub(super) fn set_shared_max_bytes(&mut self, max_bytes: usize) {
+        self.bytes.set_shared_max_bytes(max_bytes);
     }
 
     /// Discards the bytes before this offset.

@@ -367,7 +367,7 @@ impl Fixture {
         surroundings.measure_memory(node);
     }
 
-    fn execute(&mut self, client: Handle, request: OwnedRequest) {
+    pub fn execute(&mut self, client: Handle, request: OwnedRequest) {
         let (node, mut surroundings) = self.parts();
         surroundings.execute(node, client, request);
     }

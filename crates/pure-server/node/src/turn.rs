@@ -425,6 +425,21 @@ impl ClientService for Node {
             || !self.holds_input(handle) && !self.base.is_script_running()
     }
 
+    fn receive_large_value(
+        &mut self,
+        now: Now,
+        host: &mut Self::Host,
+        link: NodeLink,
+        handle: Handle,
+        read: impl FnOnce(&mut Vec<u8>, usize),
+    ) {
+        if matches!(link, NodeLink::Primary(_)) {
+            self.with_replica_link(now, host, |link, below, _| {
+                link.connection.receive_large_value(below, handle, read)
+            });
+        }
+    }
+
     fn link_input(&mut self, now: Now, host: &mut Self::Host, link: NodeLink, handle: Handle, bytes: &[u8]) {
         if let Some(session) = self.base.session_mut(handle) {
             session.last_input_at = now.monotonic;

@@ -10,10 +10,14 @@
 //!
 //! Offsets count bytes from 1, as in PSYNC. `end` is the offset of the next byte. A reader is only an offset.
 //! The owner calls [`Stream::trim`] with the oldest offset that is still needed.
+//!
+//! A large value is not copied. Its block is the one that has received it, and that its key holds too. A write
+//! can span several blocks, but `kept_from` is always the start of a write, so commands can be read from there.
 
-use shoal_protocol::block_bytes;
+use shoal_protocol::{Piece, Pieces, SharedBytes, block_bytes};
 use std::collections::VecDeque;
 use std::io::IoSlice;
+use std::sync::Arc;
 
 /// Bytes in one block. A block may be larger if a single write is.
 const BLOCK_BYTES: usize = 16 * 1024;
@@ -22,12 +26,31 @@ const BLOCK_BYTES: usize = 16 * 1024;
 struct Block {
     /// The offset of the first byte.
     start: u64,
-    bytes: Vec<u8>,
+    /// The offset of the first write that begins in this block.
+    first_write: Option<u64>,
+    content: Content,
+}
+
+#[derive(Debug)]
+enum Content {
+    Own(Vec<u8>),
+    Shared(SharedBytes),
 }
 
 impl Block {
+    fn bytes(&self) -> &Vec<u8> {
+        match &self.content {
+            Content::Own(bytes) => bytes,
+            Content::Shared(bytes) => bytes,
+        }
+    }
+
     fn end(&self) -> u64 {
-        self.start + self.bytes.len() as u64
+        self.start + self.bytes().len() as u64
+    }
+
+    fn size_bytes(&self) -> usize {
+        block_bytes(self.bytes().capacity())
     }
 }
 
@@ -35,17 +58,27 @@ impl Block {
 #[derive(Debug)]
 pub struct Stream {
     blocks: VecDeque<Block>,
-    /// The offset of the first byte in `blocks`.
+    /// The offset of the first write that begins in `blocks`.
     kept_from: u64,
     /// The offset of the next byte.
     end: u64,
     size_bytes: usize,
+    /// The length of the shared blocks, and its limit.
+    shared_bytes: usize,
+    shared_max_bytes: usize,
 }
 
 impl Stream {
     /// Creates an empty stream. `next_offset` is the offset of the next byte.
     pub fn new(next_offset: u64) -> Self {
-        Self { blocks: VecDeque::new(), kept_from: next_offset, end: next_offset, size_bytes: 0 }
+        Self {
+            blocks: VecDeque::new(),
+            kept_from: next_offset,
+            end: next_offset,
+            size_bytes: 0,
+            shared_bytes: 0,
+            shared_max_bytes: 0,
+        }
     }
 
     /// The offset of the next byte to be written.
@@ -68,36 +101,77 @@ impl Stream {
         self.end == self.kept_from
     }
 
-    /// The allocated memory in bytes.
+    /// The allocated memory in bytes. A shared value counts fully, because its key can drop it at any time.
     pub fn size_bytes(&self) -> usize {
         self.size_bytes + block_bytes(self.blocks.capacity() * size_of::<Block>())
     }
 
-    pub fn append(&mut self, bytes: &[u8]) {
-        match self.blocks.back_mut().map(|block| &mut block.bytes) {
-            Some(block) if block.len() + bytes.len() <= block.capacity() => block.extend_from_slice(bytes),
-            _ => {
-                let mut block = Vec::with_capacity(BLOCK_BYTES.max(bytes.len()));
-                block.extend_from_slice(bytes);
-                self.size_bytes += block_bytes(block.capacity());
-                self.blocks.push_back(Block { start: self.end, bytes: block });
-            }
+    /// The part of [`Stream::size_bytes`] in values that still have another owner. This visits all blocks.
+    pub fn lent_bytes(&self) -> usize {
+        if self.shared_bytes == 0 {
+            return 0;
         }
-        self.end += bytes.len() as u64;
+        let is_lent =
+            |block: &&Block| matches!(&block.content, Content::Shared(value) if Arc::strong_count(value) > 1);
+        self.blocks.iter().filter(is_lent).map(Block::size_bytes).sum()
     }
 
-    /// Discards blocks that end before `offset`.
-    pub fn trim(&mut self, offset: u64) {
-        while let Some(block) = self.blocks.front() {
-            if block.end() > offset {
+    /// Limits the total length of the shared values. The stream copies further ones, and also those that it
+    /// already has beyond this limit.
+    pub fn set_shared_max_bytes(&mut self, max_bytes: usize) {
+        self.shared_max_bytes = max_bytes;
+        for block in &mut self.blocks {
+            if self.shared_bytes <= max_bytes {
                 return;
             }
-            self.kept_from = block.end();
-            self.size_bytes -= block_bytes(block.bytes.capacity());
-            self.blocks.pop_front();
-            if self.blocks.len() < self.blocks.capacity() / 4 {
-                self.blocks.shrink_to(2 * self.blocks.len());
+            if let Content::Shared(value) = &block.content {
+                self.shared_bytes -= value.len();
+                self.size_bytes -= block.size_bytes();
+                block.content = Content::Own(value.to_vec());
+                self.size_bytes += block.size_bytes();
             }
+        }
+    }
+
+    /// Appends one write, which consists of whole commands.
+    #[inline]
+    pub fn append(&mut self, bytes: &[u8]) {
+        self.copy(bytes, Some(self.end));
+    }
+
+    /// Like [`Stream::append`], without a copy of large values.
+    #[inline]
+    pub fn append_pieces(&mut self, pieces: &Pieces) {
+        if let Some(bytes) = pieces.as_slice() {
+            return self.append(bytes);
+        }
+        let mut first_write = Some(self.end);
+        for piece in pieces.iter().filter(|piece| !piece.bytes().is_empty()) {
+            match piece {
+                Piece::Shared(value) if self.shared_bytes + value.len() <= self.shared_max_bytes => {
+                    self.share(value, first_write.take());
+                }
+                piece => self.copy(piece.bytes(), first_write.take()),
+            }
+        }
+    }
+
+    /// Discards the blocks that hold only writes before `offset`.
+    pub fn trim(&mut self, offset: u64) {
+        let reached = self.blocks.partition_point(|block| block.start <= offset);
+        let first_write = |(index, block): (usize, &Block)| Some((index, block.first_write?));
+        let starts = self.blocks.range(..reached).enumerate().filter_map(first_write);
+        let mut starts = starts.chain([(self.blocks.len(), self.end)]);
+        let Some((count, kept_from)) = starts.rfind(|(_, start)| *start <= offset) else { return };
+        self.kept_from = kept_from;
+        for block in self.blocks.drain(..count) {
+            self.size_bytes -= block.size_bytes();
+            if let Content::Shared(value) = block.content {
+                self.shared_bytes -= value.len();
+            }
+        }
+        if self.blocks.len() < self.blocks.capacity() / 4 {
+            self.blocks.shrink_to(2 * self.blocks.len());
         }
     }
 
@@ -108,7 +182,7 @@ impl Stream {
 
     /// Discards all bytes and continues at another offset.
     pub fn restart(&mut self, next_offset: u64) {
-        *self = Self::new(next_offset);
+        *self = Self { shared_max_bytes: self.shared_max_bytes, ..Self::new(next_offset) };
     }
 
     /// Whether all bytes from `offset` on are available.
@@ -123,10 +197,49 @@ impl Stream {
         }
         // This runs for each write to a replica, and a large backlog has many thousands of blocks.
         let first = self.blocks.partition_point(|block| block.end() <= offset);
-        let blocks = self.blocks.range(first..).filter(|block| !block.bytes.is_empty()).take(limit);
+        let blocks = self.blocks.range(first..).take(limit);
         blocks
-            .map(|block| IoSlice::new(&block.bytes[offset.saturating_sub(block.start) as usize..]))
+            .map(|block| IoSlice::new(&block.bytes()[offset.saturating_sub(block.start) as usize..]))
             .collect()
+    }
+
+    /// Fills the last block, and puts the rest into a new one. `first_write` is the offset of these bytes, if a
+    /// write begins with them.
+    #[inline]
+    fn copy(&mut self, mut bytes: &[u8], mut first_write: Option<u64>) {
+        if let Some(Block { content: Content::Own(own), first_write: known, .. }) = self.blocks.back_mut()
+            && own.len() < own.capacity()
+            && !bytes.is_empty()
+        {
+            let (fitting, rest) = bytes.split_at(bytes.len().min(own.capacity() - own.len()));
+            own.extend_from_slice(fitting);
+            *known = known.or(first_write.take());
+            self.end += fitting.len() as u64;
+            bytes = rest;
+        }
+        if !bytes.is_empty() {
+            let mut own = Vec::with_capacity(BLOCK_BYTES.max(bytes.len()));
+            own.extend_from_slice(bytes);
+            self.push(Content::Own(own), first_write);
+        }
+    }
+
+    fn share(&mut self, value: &SharedBytes, first_write: Option<u64>) {
+        // The last block will get no further bytes. Between two large values, it has only a few.
+        if let Some(Block { content: Content::Own(own), .. }) = self.blocks.back_mut() {
+            self.size_bytes -= block_bytes(own.capacity());
+            own.shrink_to_fit();
+            self.size_bytes += block_bytes(own.capacity());
+        }
+        self.shared_bytes += value.len();
+        self.push(Content::Shared(value.clone()), first_write);
+    }
+
+    fn push(&mut self, content: Content, first_write: Option<u64>) {
+        let block = Block { start: self.end, first_write, content };
+        self.size_bytes += block.size_bytes();
+        self.end = block.end();
+        self.blocks.push_back(block);
     }
 }
 
@@ -160,6 +273,70 @@ mod tests {
         assert!(stream.slices(70_000, 1).len() == 1);
         stream.clear();
         assert!(stream.is_empty() && stream.reaches(stream.end()));
+    }
+
+    /// A write with a value of this length between two short texts.
+    fn write_with(length: usize) -> (SharedBytes, Pieces) {
+        let value = Arc::new(Vec::from_iter((0..length).map(|index| index as u8)));
+        let mut write = Pieces::from(&b"head"[..]);
+        write.share(&value);
+        write.extend(b"end");
+        (value, write)
+    }
+
+    #[test]
+    fn the_kept_part_begins_with_a_write() {
+        let seed = 7;
+        let mut random = shoal_state_machine::Rng::new(seed);
+        let mut stream = Stream::new(0);
+        stream.set_shared_max_bytes(100_000);
+        let mut written = Vec::new();
+        let mut starts = vec![0];
+        for _ in 0..500 {
+            let length = (random.next_u64() % [50, 9000, 60_000][random.next_u64() as usize % 3]) as usize;
+            let (_, write) = write_with(length);
+            if random.next_u64().is_multiple_of(2) {
+                stream.append(&write.to_vec());
+            } else {
+                stream.append_pieces(&write);
+            }
+            written.extend(write.to_vec());
+            starts.push(stream.end());
+
+            let kept_before = stream.kept_from();
+            let offset = stream.end().saturating_sub(random.next_u64() % 400_000);
+            stream.trim(offset);
+            let kept_from = stream.kept_from();
+            assert!(starts.contains(&kept_from), "seed {seed}");
+            assert!((kept_before..=kept_before.max(offset)).contains(&kept_from), "seed {seed}");
+            assert!(offset.saturating_sub(kept_from) < 60_000 + 2 * BLOCK_BYTES as u64, "seed {seed}");
+            assert!(bytes(&stream, kept_from) == written[kept_from as usize..], "seed {seed}");
+        }
+        stream.trim(stream.end());
+        assert_eq!((stream.size_bytes(), stream.shared_bytes), (0, 0));
+    }
+
+    #[test]
+    fn large_values_are_shared_within_the_limit() {
+        let mut stream = Stream::new(1);
+        stream.set_shared_max_bytes(2 * 65_536);
+        let mut values = Vec::new();
+        for _ in 0..3 {
+            let (value, write) = write_with(65_536);
+            stream.append_pieces(&write);
+            values.push(value);
+        }
+        let expected = bytes(&stream, 1);
+        let owners = |values: &[SharedBytes]| Vec::from_iter(values.iter().map(Arc::strong_count));
+        assert_eq!(owners(&values), [2, 2, 1]);
+        assert!(stream.size_bytes() < 3 * 65_536 + 2 * BLOCK_BYTES);
+        assert_eq!(stream.lent_bytes(), 2 * 65_536);
+
+        values.remove(0);
+        assert_eq!(stream.lent_bytes(), 65_536);
+        stream.set_shared_max_bytes(0);
+        assert_eq!(owners(&values), [1, 1]);
+        assert!(bytes(&stream, 1) == expected);
     }
 
     #[test]

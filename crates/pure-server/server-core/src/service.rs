@@ -210,6 +210,18 @@ pub trait ClientService: Service<Host: CoreHost> {
         true
     }
 
+    /// If the next bytes of a link continue a large value, lets `read` append at most the given number of them
+    /// to its block. That saves a copy. [`ClientService::link_input`] follows if any bytes have arrived.
+    fn receive_large_value(
+        &mut self,
+        _now: Now,
+        _host: &mut Self::Host,
+        _link: Self::Link,
+        _handle: Handle,
+        _read: impl FnOnce(&mut Vec<u8>, usize),
+    ) {
+    }
+
     /// Handles bytes from another server.
     fn link_input(&mut self, now: Now, host: &mut Self::Host, link: Self::Link, handle: Handle, bytes: &[u8]);
 }

@@ -7,13 +7,17 @@ use shoal_protocol::{OutputBuffer, RequestReader};
 use shoal_server_core::{Handle, Identity};
 use shoal_tls::{SecretId, SecretStream, SharedTls, TlsStream, Traffic};
 use socket2::{SockRef, TcpKeepalive};
-use std::io::{self, IoSlice, IoSliceMut, Read, Write};
+use std::io::{self, IoSlice, Read, Write};
 use std::net::{Shutdown, SocketAddr};
 use std::os::fd::AsRawFd;
 use std::time::Duration;
 
 /// The buffer that connections without waiting input read into.
 pub(crate) const SHARED_BUFFER_BYTES: usize = 64 * 1024;
+
+/// The bytes that are read together with the end of a large value. So a pipeline of large values needs one
+/// read for each, and hardly any copying.
+pub(crate) const AFTER_LARGE_BYTES: usize = 1024;
 
 /// A connection of any kind.
 #[derive(Debug)]
@@ -269,6 +273,21 @@ impl Write for Stream {
     }
 }
 
+/// The result of one read.
+pub(crate) struct Received {
+    pub offered_bytes: usize,
+    pub result: io::Result<usize>,
+    /// The part of the result that has gone into the buffer, and not into the block of a large value.
+    pub buffered_bytes: usize,
+}
+
+/// Appends at most `room` bytes to the block of a large value, and reads the bytes behind them into `after`.
+pub(crate) fn read_large(stream: &TcpStream, block: &mut Vec<u8>, room: usize, after: &mut [u8]) -> Received {
+    let result = shoal_system::read_to_end_of(stream, block, room, after);
+    let buffered_bytes = result.as_ref().map_or(0, |count| count.saturating_sub(room));
+    Received { offered_bytes: room + after.len(), result, buffered_bytes }
+}
+
 /// Sets the options of [`Stream::configure`]. The socket also works without them, so errors are ignored.
 pub(crate) fn set_options(socket: &SockRef<'_>, keepalive_seconds: u32) {
     let _ = socket.set_tcp_nodelay(true);
@@ -319,6 +338,9 @@ pub struct Connection<L> {
     pub is_queued: bool,
     /// The client had much work the last time, so its next work waits in the queue.
     pub is_greedy: bool,
+    /// The last read was one of a large value. The next request probably has one too, so only its beginning is
+    /// read into the buffer.
+    expects_large_value: bool,
     /// The socket accepts no more bytes until an event reports that it is writable.
     pub is_write_blocked: bool,
     /// Output is left from an earlier turn.
@@ -353,6 +375,7 @@ impl<L> Connection<L> {
             may_have_requests: false,
             is_queued: false,
             is_greedy: false,
+            expects_large_value: false,
             is_write_blocked: false,
             is_behind: false,
             is_ended: false,
@@ -366,14 +389,8 @@ impl<L> Connection<L> {
     /// Reads once, at most `max_bytes`. The reader has the received bytes, and `arrived_bytes` counts them
     /// too.
     pub fn read(&mut self, max_bytes: usize) {
-        let direct = match &self.stream {
-            Stream::Tcp(stream) => self.reader.read_directly(|block, room| {
-                let offered = room.min(max_bytes);
-                (offered, shoal_system::read_to_end_of(stream, block, offered))
-            }),
-            _ => None,
-        };
-        let (offered, result) = direct.unwrap_or_else(|| self.read_into_spaces(max_bytes));
+        let direct = if self.reader.is_in_large_argument() { self.read_directly(max_bytes) } else { None };
+        let (offered, result) = direct.unwrap_or_else(|| self.read_into_space(max_bytes));
         match result {
             Ok(0) => {
                 self.is_ended = true;
@@ -393,17 +410,27 @@ impl<L> Connection<L> {
         }
     }
 
-    /// Returns the size of the spaces, and the result.
+    /// Reads into the block of a large argument. Returns the size of the space, and the result.
+    #[inline(never)]
+    fn read_directly(&mut self, max_bytes: usize) -> Option<(usize, io::Result<usize>)> {
+        let Stream::Tcp(stream) = &self.stream else { return None };
+        let mut after = [0; AFTER_LARGE_BYTES];
+        let read = self
+            .reader
+            .read_directly(|block, room| read_large(stream, block, room.min(max_bytes), &mut after))?;
+        self.reader.feed(&after[..read.buffered_bytes]);
+        self.expects_large_value = true;
+        Some((read.offered_bytes, read.result))
+    }
+
+    /// Returns the size of the space, and the result.
     #[inline]
-    fn read_into_spaces(&mut self, max_bytes: usize) -> (usize, io::Result<usize>) {
-        let [space, after] = self.reader.spaces();
-        let first = space.len().min(max_bytes);
-        let (offered, result) = match &mut self.stream {
-            Stream::Tcp(stream) if first == space.len() && !after.is_empty() => {
-                (first + after.len(), stream.read_vectored(&mut [space, after].map(IoSliceMut::new)))
-            }
-            stream => (first, stream.read(&mut space[..first])),
-        };
+    fn read_into_space(&mut self, max_bytes: usize) -> (usize, io::Result<usize>) {
+        let max_bytes =
+            if std::mem::take(&mut self.expects_large_value) { AFTER_LARGE_BYTES } else { max_bytes };
+        let space = self.reader.space();
+        let offered = space.len().min(max_bytes);
+        let result = self.stream.read(&mut space[..offered]);
         (offered, result.inspect(|&count| self.reader.advance(count)))
     }
 

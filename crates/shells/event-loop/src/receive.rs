@@ -1,6 +1,6 @@
 //! Reads requests, and passes them to the service.
 
-use crate::connection::{Connection, SHARED_BUFFER_BYTES};
+use crate::connection::{AFTER_LARGE_BYTES, Connection, Received, SHARED_BUFFER_BYTES, Stream, read_large};
 use crate::crash_view::watched;
 use crate::shares::{GREEDY_BYTES, Shares};
 use crate::sockets::Sockets;
@@ -263,16 +263,27 @@ impl<L: Copy + Send + 'static> Sockets<L> {
         if !service.wants_link_input(link, connection.handle) {
             return;
         }
-        match connection.stream.read(&mut self.shared_buffer) {
+        let mut direct = None;
+        if let Stream::Tcp(stream) = &connection.stream {
+            let after = &mut self.shared_buffer[..AFTER_LARGE_BYTES];
+            service.receive_large_value(self.time.began(), host, link, connection.handle, |block, room| {
+                direct = Some(read_large(stream, block, room, after));
+            });
+        }
+        let Received { offered_bytes, result, buffered_bytes } = direct.unwrap_or_else(|| {
+            let result = connection.stream.read(&mut self.shared_buffer);
+            let buffered_bytes = *result.as_ref().unwrap_or(&0);
+            Received { offered_bytes: self.shared_buffer.len(), result, buffered_bytes }
+        });
+        match result {
             Ok(0) => {
                 connection.is_ended = true;
                 connection.may_have_input = false;
             }
             Ok(count) => {
-                connection.may_have_input = count == self.shared_buffer.len()
-                    || connection.is_read_closed
-                    || connection.stream.may_have_more();
-                let bytes = &self.shared_buffer[..count];
+                connection.may_have_input =
+                    count == offered_bytes || connection.is_read_closed || connection.stream.may_have_more();
+                let bytes = &self.shared_buffer[..buffered_bytes];
                 service.link_input(self.clock.now(), host, link, connection.handle, bytes);
             }
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}

@@ -28,6 +28,8 @@ const READ_LARGE_PER_TURN_BYTES: usize = 2 * 1024 * 1024;
 /// The smallest and the largest share of that input for one client.
 const READ_MIN_BYTES: usize = 16 * 1024;
 const READ_MAX_BYTES: usize = 1024 * 1024;
+/// The smallest share for a large argument. Each further read makes the system send an acknowledgement.
+const READ_LARGE_MIN_BYTES: usize = 128 * 1024;
 
 /// The time and the amount of input that clients may use in one turn.
 #[derive(Clone, Copy, Debug, Default)]
@@ -47,7 +49,7 @@ impl Shares {
         *self = Self {
             time,
             bytes: bytes(READ_PER_TURN_BYTES),
-            large_bytes: bytes(READ_LARGE_PER_TURN_BYTES),
+            large_bytes: bytes(READ_LARGE_PER_TURN_BYTES).max(READ_LARGE_MIN_BYTES),
             queue_us: self.commit_us.clamp(QUEUE_US, QUEUE_MAX_US),
             ..*self
         };

@@ -20,6 +20,10 @@ impl TurnTime {
         Self { began, began_us }
     }
 
+    pub fn began(self) -> Now {
+        self.began
+    }
+
     /// The begin of the turn on the stopwatch.
     pub fn began_us(self) -> u64 {
         self.began_us

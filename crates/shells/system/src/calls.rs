@@ -231,7 +231,8 @@ pub(crate) fn usage(who: i32) -> libc::rusage {
     }
 }
 
-/// Reads once, and appends at most `max_bytes` to the free capacity of `bytes`. Returns their number.
+/// Reads once. Appends at most `max_bytes` to the free capacity of `bytes`, and puts further ones into
+/// `after`. Returns the number of all these bytes.
 ///
 /// # Errors
 /// Returns the system's error.
@@ -239,17 +240,38 @@ pub fn read_to_end_of(
     source: impl std::os::fd::AsFd,
     bytes: &mut Vec<u8>,
     max_bytes: usize,
+    after: &mut [u8],
 ) -> io::Result<usize> {
-    let room = max_bytes.min(bytes.capacity() - bytes.len());
-    let count = rustix::io::read(source, &mut bytes.spare_capacity_mut()[..room])?.0.len();
-    // SAFETY: the system has written these bytes, which directly follow the earlier ones.
-    unsafe { bytes.set_len(bytes.len() + count) };
+    let free = bytes.spare_capacity_mut();
+    let room = max_bytes.min(free.len());
+    let spaces = [
+        libc::iovec { iov_base: free.as_mut_ptr().cast(), iov_len: room },
+        libc::iovec { iov_base: after.as_mut_ptr().cast(), iov_len: after.len() },
+    ];
+    // SAFETY: both spaces are borrowed mutably during the call, and have at least these lengths.
+    let result = unsafe { libc::readv(source.as_fd().as_raw_fd(), spaces.as_ptr(), 2) };
+    let count = usize::try_from(result).map_err(|_| io::Error::last_os_error())?;
+    // SAFETY: the system fills the first space first. These bytes directly follow the earlier ones.
+    unsafe { bytes.set_len(bytes.len() + count.min(room)) };
     Ok(count)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_read_fills_the_free_capacity_and_then_the_second_space() {
+        let (mut sender, receiver) = std::os::unix::net::UnixStream::pair().unwrap();
+        io::Write::write_all(&mut sender, b"bcdefgh").unwrap();
+        let mut bytes = Vec::with_capacity(16);
+        bytes.push(b'a');
+        let mut after = [0; 2];
+        assert_eq!(read_to_end_of(&receiver, &mut bytes, 3, &mut after).unwrap(), 5);
+        assert_eq!((&bytes[..], &after), (&b"abcd"[..], b"ef"));
+        assert_eq!(read_to_end_of(&receiver, &mut bytes, 9, &mut after).unwrap(), 2);
+        assert_eq!(bytes, b"abcdgh");
+    }
 
     #[test]
     fn the_system_lists_the_open_descriptors() {

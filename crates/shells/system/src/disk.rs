@@ -14,7 +14,7 @@
 use crate::page_cache::CachedBytes;
 use std::fmt::Debug;
 use std::fs::{self, File, OpenOptions, Permissions};
-use std::io::{self, Read, Seek, SeekFrom, Write};
+use std::io::{self, IoSlice, Read, Seek, SeekFrom, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -116,6 +116,14 @@ pub trait DiskFile: Debug + Send + Sync {
     /// # Errors
     /// Returns the system's error. No bytes were written.
     fn write(&self, bytes: &[u8]) -> io::Result<usize>;
+
+    /// Like [`DiskFile::write`], for bytes in several slices.
+    ///
+    /// # Errors
+    /// See [`DiskFile::write`].
+    fn write_vectored(&self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
+        self.write(slices.iter().find(|slice| !slice.is_empty()).map_or(&[], |slice| slice))
+    }
 
     /// Returns when all written bytes have reached the disk.
     ///
@@ -287,6 +295,10 @@ impl SystemFile {
 impl DiskFile for SystemFile {
     fn write(&self, bytes: &[u8]) -> io::Result<usize> {
         (&self.file).write(bytes).inspect(|count| self.cached.add(*count))
+    }
+
+    fn write_vectored(&self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
+        (&self.file).write_vectored(slices).inspect(|count| self.cached.add(*count))
     }
 
     fn sync(&self) -> io::Result<()> {

@@ -17,11 +17,11 @@ use crate::removal::remove_large_file;
 use shoal_config::AppendFsync;
 use shoal_event_loop::error_text;
 use shoal_node::{AofHealth, AppendOnlyFiles, SnapshotContext};
-use shoal_protocol::block_bytes;
+use shoal_protocol::Pieces;
 use shoal_store::Keyspace;
 use shoal_system::processors::{Work, run_as};
 use std::fs;
-use std::io::{self, Read, Seek, SeekFrom};
+use std::io::{self, IoSlice, Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
@@ -34,6 +34,8 @@ const SYNC_INTERVAL: Duration = Duration::from_secs(1);
 const UNSYNCED_MAX: Duration = Duration::from_secs(2);
 /// The delay before a failed write is retried.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// The most slices that one call of the system takes, on Linux and on macOS.
+const SLICES_PER_WRITE: usize = 1024;
 /// Auxiliary fields are within the first bytes of a snapshot.
 const SNAPSHOT_START_BYTES: u64 = 4096;
 
@@ -41,7 +43,7 @@ const SNAPSHOT_START_BYTES: u64 = 4096;
 #[derive(Default)]
 struct State {
     file: Option<Arc<dyn DiskFile>>,
-    queue: Vec<u8>,
+    queue: Pieces,
     /// The memory of the bytes that the thread is writing.
     writing_bytes: usize,
     /// The thread is writing or syncing the file.
@@ -75,7 +77,7 @@ impl State {
             error: self.error.clone(),
             sync_error: self.sync_error.clone(),
             queued_bytes: self.queue.len() as u64,
-            memory_bytes: (block_bytes(self.queue.capacity()) + self.writing_bytes) as u64,
+            memory_bytes: (self.queue.memory_bytes() + self.writing_bytes) as u64,
             is_sync_pending: self.is_syncing,
             delayed_syncs: self.delayed_syncs,
             synced_bytes: self.synced_bytes,
@@ -131,15 +133,16 @@ impl State {
     /// Gives up the file. No more bytes are written to it.
     fn give_up(&mut self, error: String) {
         self.sync_error = Some(error);
-        self.queue = Vec::new();
+        self.queue = Pieces::default();
         self.queued_since = None;
     }
 
-    fn enqueue(&mut self, bytes: &[u8]) {
+    fn enqueue(&mut self, bytes: &Pieces) {
         if self.queue.is_empty() {
             self.queued_since = Some(Instant::now());
         }
-        self.queue.extend_from_slice(bytes);
+        // The change log has already limited the shared values.
+        self.queue.append(bytes, usize::MAX);
     }
 
     /// Whether the disk is so slow that the promise of `everysec` would be broken.
@@ -209,12 +212,12 @@ impl AofFiles {
 
     /// Writes to the file from the executor. The thread is idle, and cannot begin any work while the lock is
     /// held.
-    fn write_directly(&self, state: &mut State, file: &dyn DiskFile, bytes: &[u8]) {
+    fn write_directly(&self, state: &mut State, file: &dyn DiskFile, bytes: &Pieces) {
         let (written, failure) = write_as_possible(file, bytes);
         let was_unsynced = state.unsynced_since.is_some();
         state.unsynced_since.get_or_insert_with(Instant::now);
         if let Some(error) = failure {
-            state.enqueue(&bytes[written..]);
+            state.enqueue(&unwritten(bytes, written));
             state.record_failure(&error);
             self.shared.work.notify_one();
             return;
@@ -264,7 +267,7 @@ impl AofFiles {
 }
 
 impl AppendOnlyFiles for AofFiles {
-    fn append(&mut self, bytes: &[u8], policy: AppendFsync) -> AofHealth {
+    fn append(&mut self, bytes: &Pieces, policy: AppendFsync) -> AofHealth {
         let mut state = self.shared.lock();
         state.policy = Some(policy);
         state.appended_bytes += bytes.len() as u64;
@@ -511,10 +514,17 @@ pub fn date_child_file(path: &Path, time_of_data: SystemTime) {
 }
 
 /// Writes as many bytes as the system accepts. Returns their number, and the error if some bytes are left.
-fn write_as_possible(file: &dyn DiskFile, bytes: &[u8]) -> (usize, Option<io::Error>) {
+fn write_as_possible(file: &dyn DiskFile, bytes: &Pieces) -> (usize, Option<io::Error>) {
     let mut written = 0;
     while written < bytes.len() {
-        match file.write(&bytes[written..]) {
+        let result = match bytes.as_slice() {
+            Some(slice) => file.write(&slice[written..]),
+            None => {
+                let slices = bytes.slices_after(written).take(SLICES_PER_WRITE);
+                file.write_vectored(&Vec::from_iter(slices.map(IoSlice::new)))
+            }
+        };
+        match result {
             Ok(0) => return (written, Some(io::ErrorKind::WriteZero.into())),
             Ok(count) => written += count,
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
@@ -522,6 +532,13 @@ fn write_as_possible(file: &dyn DiskFile, bytes: &[u8]) -> (usize, Option<io::Er
         }
     }
     (written, None)
+}
+
+/// A copy of the bytes that are left after a failed write.
+fn unwritten(bytes: &Pieces, written: usize) -> Pieces {
+    let mut rest = Pieces::default();
+    bytes.slices_after(written).for_each(|slice| rest.extend(slice));
+    rest
 }
 
 /// The main function of the thread. It writes the queue and syncs the file.
@@ -554,7 +571,7 @@ fn write(shared: &Shared) {
 fn write_queued<'a>(shared: &'a Shared, mut state: MutexGuard<'a, State>) -> MutexGuard<'a, State> {
     let Some(file) = state.file.clone() else { return state };
     let bytes = std::mem::take(&mut state.queue);
-    state.writing_bytes = block_bytes(bytes.capacity());
+    state.writing_bytes = bytes.memory_bytes();
     state.writing_since = state.queued_since.take();
     state.is_busy = true;
     drop(state);
@@ -574,8 +591,8 @@ fn write_queued<'a>(shared: &'a Shared, mut state: MutexGuard<'a, State>) -> Mut
         }
         Some(error) => {
             // The remaining bytes come before those that were queued meanwhile.
-            let later = std::mem::take(&mut state.queue);
-            state.queue = [&bytes[written..], &later].concat();
+            let later = std::mem::replace(&mut state.queue, unwritten(&bytes, written));
+            state.enqueue(&later);
             state.queued_since.get_or_insert_with(Instant::now);
             state.record_failure(&error);
         }
@@ -615,7 +632,14 @@ mod tests {
             for number in 0..200 {
                 let line = format!("line {number}\n");
                 expected.extend_from_slice(line.as_bytes());
-                let health = files.append(line.as_bytes(), policy);
+                let mut bytes = Pieces::from(line.as_bytes());
+                // The last of these writes has more slices than one call of the system takes.
+                for _ in 0..if number % 50 == 0 { number * 4 } else { 0 } {
+                    bytes.share(&Arc::new(b"shared".to_vec()));
+                    bytes.extend(b",");
+                    expected.extend_from_slice(b"shared,");
+                }
+                let health = files.append(&bytes, policy);
                 assert_eq!(health.error, None);
                 if policy == AppendFsync::Always {
                     assert!(!health.is_sync_pending && health.queued_bytes == 0);
@@ -629,7 +653,7 @@ mod tests {
             files.close();
             assert!(fs::read(directory.path().join("b")).unwrap() == expected);
             assert_eq!(files.open("b", false), Ok(expected.len() as u64));
-            files.append(b"more", policy);
+            files.append(&Pieces::from(&b"more"[..]), policy);
             drop(files);
             assert!(fs::read(directory.path().join("b")).unwrap().ends_with(b"\nmore"));
         }
@@ -641,7 +665,7 @@ mod tests {
         let mut files = AofFiles::new(Arc::new(SystemDisk), PathBuf::from("/dev"), String::new());
         for policy in [AppendFsync::No, AppendFsync::Always] {
             files.open("full", false).unwrap();
-            let health = files.append(b"text", policy);
+            let health = files.append(&Pieces::from(&b"text"[..]), policy);
             assert!(health.error.is_some_and(|error| error.contains("No space left")));
             files.close();
         }

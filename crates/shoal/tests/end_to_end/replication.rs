@@ -1,6 +1,7 @@
 //! Replication between Shoal servers, and with Redis in both directions.
 
 mod in_and_out;
+mod large_values;
 #[cfg(feature = "long-tests")]
 mod mixed;
 mod operation;

@@ -156,6 +156,7 @@ impl Base {
     /// Updates the state that is derived from the configuration.
     pub fn configure(&mut self) {
         self.dataset.configure(&self.core.config);
+        self.changes.configure(&self.core.config);
         self.expect_subscribers();
         self.core.client_limit_changed();
     }

@@ -12,6 +12,7 @@ pub use spool::{Spool, SpoolRequest};
 use shoal_cluster::messages::Body;
 use shoal_cluster::{ClusterCommand, CommandResult, LinkId, MachineMessage, NodeMessage};
 use shoal_config::{AppendFsync, Config, Consequence, Reconfigured, SnapshotMethod};
+use shoal_protocol::Pieces;
 use shoal_protocol::value::Value;
 use shoal_state_machine::Monotonic;
 use shoal_store::batch::Batch;
@@ -418,7 +419,7 @@ pub trait Snapshots {
 pub trait AppendOnlyFiles {
     /// Appends bytes to the append-only file that was opened last. With the policy `always`, the bytes are on
     /// the disk when the function returns. With the other policies they can reach the disk later.
-    fn append(&mut self, bytes: &[u8], policy: AppendFsync) -> AofHealth;
+    fn append(&mut self, bytes: &Pieces, policy: AppendFsync) -> AofHealth;
 
     /// Opens a file in `appenddirname` for appending. Creates it if necessary, and empties it if `is_new`.
     /// Before that, the shell writes the rest of the previous file and syncs it. Returns the size of the new

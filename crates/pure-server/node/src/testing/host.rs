@@ -9,6 +9,7 @@ use crate::host::{
 use crate::persistence::SET_ASIDE_SUFFIX;
 use shoal_cluster::{ClusterCommand, CommandReply, CommandResult, MachineMessage, NodeMessage};
 use shoal_config::{AppendFsync, Config, Consequence, Reconfigured};
+use shoal_protocol::Pieces;
 use shoal_protocol::value::Value;
 use shoal_state_machine::{Monotonic, Now};
 use shoal_store::batch::Batch;
@@ -306,8 +307,8 @@ impl Snapshots for TestHost {
 }
 
 impl AppendOnlyFiles for TestHost {
-    fn append(&mut self, bytes: &[u8], policy: AppendFsync) -> AofHealth {
-        self.aof.append(bytes, policy)
+    fn append(&mut self, bytes: &Pieces, policy: AppendFsync) -> AofHealth {
+        self.aof.append(&bytes.to_vec(), policy)
     }
 
     fn open(&mut self, name: &str, is_new: bool) -> Result<u64, String> {

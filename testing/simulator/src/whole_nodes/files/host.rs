@@ -7,6 +7,7 @@ use shoal_node::{
     AofHealth, AppendOnlyFiles, Backlog, Configuration, SnapshotContext, SnapshotFile, SnapshotStart,
     SnapshotTarget, Snapshots,
 };
+use shoal_protocol::Pieces;
 use shoal_store::batch::Batch;
 use shoal_store::snapshot::Snapshot;
 use shoal_store::{Census, Keyspace};
@@ -23,12 +24,12 @@ macro_rules! delegate {
 
 /// Counts the bytes that are not synced, and reports them to the node.
 impl AppendOnlyFiles for Files {
-    fn append(&mut self, bytes: &[u8], policy: AppendFsync) -> AofHealth {
+    fn append(&mut self, bytes: &Pieces, policy: AppendFsync) -> AofHealth {
         let _charging = Account::OUTSIDE.charge();
-        self.unwritten.extend_from_slice(bytes);
+        self.unwritten.extend(bytes.to_vec());
         let error = self.check_space().err().filter(|_| !self.unwritten.is_empty());
         let bytes = if error.is_none() { std::mem::take(&mut self.unwritten) } else { Vec::new() };
-        let health = AppendOnlyFiles::append(&mut self.host, &bytes, policy);
+        let health = AppendOnlyFiles::append(&mut self.host, &Pieces::from(&bytes[..]), policy);
         let is_synced = policy == AppendFsync::Always;
         self.owed_us += if is_synced && self.unsynced_bytes + bytes.len() > 0 { self.sync_us } else { 0 };
         self.unsynced_bytes = if is_synced && !self.is_lying { 0 } else { self.unsynced_bytes + bytes.len() };
@@ -41,7 +42,7 @@ impl AppendOnlyFiles for Files {
         if is_new {
             self.check_space()?;
         }
-        AppendOnlyFiles::append(self, &[], AppendFsync::No);
+        AppendOnlyFiles::append(self, &Pieces::default(), AppendFsync::No);
         self.unsynced_bytes = 0;
         AppendOnlyFiles::open(&mut self.host, name, is_new)
     }

@@ -38,6 +38,10 @@ pub(super) fn write(servers: &mut Servers, exercise: &mut Exercise) {
         13 => format!("HINCRBYFLOAT hash:{key} float 0.1"),
         14 => format!("XADD stream:{key} MAXLEN ~ 50 * field {number}"),
         15 => return wait(servers, node, key % AWAITED_KEYS),
+        // The stream shares a value of 32 KiB or more with its key.
+        16 if number.is_multiple_of(4) => {
+            format!("SET large:{} {}", key % 3, "z".repeat(number as usize * 70))
+        }
         16 => format!("SET large:{} {}", key % 3, "y".repeat(number as usize * 20)),
         _ => format!(
             "MULTI\nINCR counter:{key}\nAPPEND text:{key} y\nSPOP set:{key}\nEXPIRE text:{key} 20\nEXEC"

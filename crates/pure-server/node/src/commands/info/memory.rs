@@ -68,12 +68,14 @@ fn divide_memory(
     let base = &node.base;
     // Without replicas, the memory beyond the backlog is freed soon, so it does not count.
     let has_replicas = !node.replication.primary.replicas.online().is_empty() || base.stream().marks.are_on();
-    let replica_output_bytes = if has_replicas { base.replica_output_bytes() } else { 0 };
+    // A value that the stream shares with its key belongs to the dataset.
+    let stream_bytes = (base.stream().bytes().size_bytes() - base.stream().bytes().lent_bytes()) as u64;
+    let replica_output_bytes = if has_replicas { base.replica_output_bytes().min(stream_bytes) } else { 0 };
     let mut found = MemoryUse {
         peak_bytes,
         startup_bytes,
         table_bytes,
-        backlog_bytes: base.stream().bytes().size_bytes() as u64 - replica_output_bytes,
+        backlog_bytes: stream_bytes - replica_output_bytes,
         replica_client_bytes: replica_output_bytes,
         uncounted_bytes: node.housekeeping().bytes(base),
         aof_bytes: base.changes().aof.waiting_bytes(),
@@ -146,7 +148,7 @@ pub(super) fn memory(facts: &mut Facts<'_>, lines: &mut Lines) {
     ratio(lines, "mem_fragmentation", process.resident_bytes, used);
     lines.field("mem_not_counted_for_evict", found.uncounted_bytes);
     lines.field("mem_replication_backlog", found.backlog_bytes);
-    lines.field("mem_total_replication_buffers", node.base.stream().bytes().size_bytes());
+    lines.field("mem_total_replication_buffers", found.backlog_bytes + found.replica_client_bytes);
     let kept_bytes = node.replication.connection().map_or(0, PrimaryConnection::kept_bytes);
     lines.field("mem_replica_full_sync_buffer", kept_bytes);
     lines.field("mem_replicas_repl_buffer", kept_bytes);

@@ -288,6 +288,20 @@ impl PrimaryConnection {
         Some(lent)
     }
 
+    /// See [`Incoming::receive_large_value`].
+    pub fn receive_large_value(
+        &mut self,
+        below: &mut Below<'_>,
+        handle: Handle,
+        read: impl FnOnce(&mut Vec<u8>, usize),
+    ) {
+        let count = self.link.incoming(handle).map_or(0, |incoming| incoming.receive_large_value(read));
+        if count > 0 {
+            self.last_io = below.now.monotonic;
+            below.stats_mut().replication_input_bytes += count as u64;
+        }
+    }
+
     /// Records that the stream of this connection is applied, except for its last `incomplete` bytes.
     pub fn applied(&mut self, base: &mut Base, handle: Handle, incomplete: usize) {
         if let Some(incoming) = self.link.incoming(handle) {

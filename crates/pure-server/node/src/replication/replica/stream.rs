@@ -3,6 +3,7 @@
 use crate::base::Base;
 use crate::persistence::Aof;
 use shoal_change_log::{FailedEffect, encoded};
+use shoal_protocol::Pieces;
 use shoal_protocol::request::{ProtocolError, RequestReader};
 use shoal_server_core::Handle;
 use std::collections::VecDeque;
@@ -22,8 +23,10 @@ pub(crate) enum Stop {
 pub(super) struct Incoming {
     handle: Handle,
     reader: RequestReader,
-    /// The received bytes that are not applied yet.
-    unapplied: Vec<u8>,
+    /// The received bytes that are not applied yet, exactly as they have arrived. While the reader is in a large
+    /// value, they end before it. The complete value is shared with the reader.
+    unapplied: Pieces,
+    is_in_large_value: bool,
     /// A pause delays the next command of the stream.
     is_held: bool,
     /// The reader has new bytes.
@@ -42,11 +45,12 @@ impl Incoming {
     /// `kept` is the part of the stream that has arrived already.
     pub fn new(handle: Handle, is_pre_psync: bool, kept: VecDeque<Vec<u8>>) -> Self {
         let reader = RequestReader::new();
-        let unapplied = Vec::new();
+        let unapplied = Pieces::default();
         Self {
             handle,
             reader,
             unapplied,
+            is_in_large_value: false,
             is_held: false,
             is_due: false,
             is_catching_up: false,
@@ -67,7 +71,8 @@ impl Incoming {
 
     /// The number of received bytes that are not applied yet.
     pub fn unapplied_bytes(&self) -> u64 {
-        self.unapplied.len() as u64 + self.kept.iter().map(|block| block.len() as u64).sum::<u64>()
+        let read_bytes = self.unapplied.len() + self.reader.large_arrived_bytes().unwrap_or(0);
+        read_bytes as u64 + self.kept.iter().map(|block| block.len() as u64).sum::<u64>()
     }
 
     pub fn is_held(&self) -> bool {
@@ -78,10 +83,28 @@ impl Incoming {
         !self.kept.is_empty() && !self.is_held
     }
 
-    pub fn feed(&mut self, bytes: &[u8]) {
-        self.unapplied.extend_from_slice(bytes);
+    pub fn feed(&mut self, mut bytes: &[u8]) {
+        if let Some(value) = self.reader.feed_large(&mut bytes) {
+            self.unapplied.share(value);
+            self.is_in_large_value = false;
+        }
+        self.unapplied.extend(bytes);
         self.reader.feed(bytes);
         self.is_due = true;
+    }
+
+    /// Lets `read` append to the large value in which the reader is. Returns the number of new bytes.
+    pub fn receive_large_value(&mut self, read: impl FnOnce(&mut Vec<u8>, usize)) -> usize {
+        let appended_bytes = self.reader.read_directly(|block, room| {
+            let before = block.len();
+            read(block, room);
+            block.len() - before
+        });
+        let count = appended_bytes.unwrap_or(0);
+        if count > 0 {
+            self.feed(&[]);
+        }
+        count
     }
 
     /// Passes the next piece of the buffered stream to the reader.
@@ -100,6 +123,13 @@ impl Incoming {
 
     /// Returns whether the end of the buffered stream was in the reader.
     pub fn return_reader(&mut self, reader: RequestReader, is_held: bool) -> bool {
+        if !self.is_in_large_value
+            && let Some(arrived_bytes) = reader.large_arrived_bytes()
+        {
+            // The reader has found a large value, and has moved its first bytes into its block.
+            self.unapplied.split_end(arrived_bytes);
+            self.is_in_large_value = true;
+        }
         self.reader = reader;
         self.is_held = is_held;
         std::mem::take(&mut self.is_catching_up)
@@ -110,7 +140,7 @@ impl Incoming {
         let Some(database) = base.session(self.handle).map(|session| session.database) else {
             return;
         };
-        let rest = self.unapplied.split_off(self.unapplied.len().saturating_sub(incomplete));
+        let rest = self.unapplied.split_end(incomplete);
         let applied = std::mem::replace(&mut self.unapplied, rest);
         let change_count = base.dataset().change_count();
         let has_changes = self.change_count.replace(change_count) != Some(change_count);

@@ -8,6 +8,7 @@ mod formats;
 mod garbage;
 mod groups;
 mod identity;
+mod large_values;
 mod loading;
 mod losses;
 mod net;
