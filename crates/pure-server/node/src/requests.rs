@@ -1,5 +1,5 @@
-//! The state that lasts from one request to the next: the batch of the current client, the stopwatch, and the
-//! failure of a command from the primary or a file.
+//! The state that lasts from one request to the next: the pipeline of the current client, the stopwatch, and
+//! the failure of a command from the primary or a file.
 
 use crate::host::Host;
 use shoal_change_log::FailedEffect;
@@ -8,7 +8,7 @@ use shoal_protocol::{Command, CommandId, ErrorReply, Request};
 use shoal_server_core::{ClientCore, ClientKind, Handle, LogKind, Names, Session};
 use shoal_store::Access;
 
-/// The way that the key commands of a batch take. `dispatch/fast_path.rs` describes them.
+/// The way that the key commands of a pipeline take. `dispatch/fast_path.rs` describes them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Path {
     #[default]
@@ -41,21 +41,21 @@ pub(crate) struct Requests {
 }
 
 impl Requests {
-    /// Starts the batch of a client, or ends the batch.
+    /// Starts the pipeline of a client, or ends the pipeline.
     /// The next request does not directly follow the previous one.
     #[inline]
-    pub fn set_batch(&mut self, client: Option<Handle>) {
+    pub fn set_pipeline(&mut self, client: Option<Handle>) {
         self.client = client;
         self.path = Path::Full;
         self.stopwatch_us = None;
     }
 
-    /// The client whose batch is running.
-    pub fn batch(&self) -> Option<Handle> {
+    /// The client whose pipeline is running.
+    pub fn pipeline(&self) -> Option<Handle> {
         self.client
     }
 
-    pub fn is_in_batch(&self, client: Handle) -> bool {
+    pub fn is_in_pipeline(&self, client: Handle) -> bool {
         self.client == Some(client)
     }
 
@@ -66,7 +66,7 @@ impl Requests {
             LogKind::LargeRequest.threshold(&core.config).min(LogKind::LargeReply.threshold(&core.config));
     }
 
-    /// The rest of the batch takes the full path.
+    /// The rest of the pipeline takes the full path.
     #[inline]
     pub fn leave_short_paths(&mut self) {
         self.path = Path::Full;
@@ -84,7 +84,7 @@ impl Requests {
     /// The path for the key commands of a client.
     #[inline]
     pub fn path(&self, client: Handle) -> Path {
-        if self.is_in_batch(client) { self.path } else { Path::Full }
+        if self.is_in_pipeline(client) { self.path } else { Path::Full }
     }
 
     /// The command of a request, if it can use the fast path.
@@ -193,12 +193,12 @@ mod tests {
     use crate::testing::Ground;
 
     #[test]
-    fn the_fast_path_is_allowed_for_one_batch_of_one_client() {
+    fn the_fast_path_is_allowed_for_one_pipeline_of_one_client() {
         let mut requests = Requests::default();
-        requests.set_batch(Some(Handle(1)));
+        requests.set_pipeline(Some(Handle(1)));
         requests.set_path(Ground::new("").base.core(), Path::Fast);
         assert_eq!((requests.path(Handle(1)), requests.path(Handle(2))), (Path::Fast, Path::Full));
-        requests.set_batch(Some(Handle(1)));
+        requests.set_pipeline(Some(Handle(1)));
         assert_eq!(requests.path(Handle(1)), Path::Full);
     }
 }

@@ -269,12 +269,12 @@ impl Fixture {
         self.settle();
     }
 
-    /// Sends requests as the first client, all in one batch. A waiting client receives the rest later.
-    /// Without `is_batch`, the node does not know that the requests belong together, so no command uses the
-    /// fast path. Returns whether the first one can.
-    pub fn send_batch(&mut self, requests: &[OwnedRequest], is_batch: bool) -> bool {
+    /// Sends requests as the first client, all in one pipeline. A waiting client receives the rest later.
+    /// Without `is_pipeline`, the node does not know that the requests belong together, so no command uses
+    /// the fast path. Returns whether the first one can.
+    pub fn send_pipeline(&mut self, requests: &[OwnedRequest], is_pipeline: bool) -> bool {
         let client = self.first;
-        if is_batch {
+        if is_pipeline {
             self.node.requests_begin(self.host.clock, &mut self.host, client);
         }
         let uses_fast_path = self.node.requests.path(client) != crate::requests::Path::Full;

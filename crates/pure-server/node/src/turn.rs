@@ -106,7 +106,7 @@ impl Service for Node {
             let now = host.now();
             self.with_parts(now, host, |parts| {
                 parts.replication.load_piece(&mut parts.below, parts.persistence);
-                parts.cluster.resume_orders(&mut parts.below, parts.persistence, parts.replication);
+                parts.cluster.resume_view_actions(&mut parts.below, parts.persistence, parts.replication);
             });
             self.apply_stream(now, host);
             host.cluster_bus().set_working(false);
@@ -218,7 +218,7 @@ impl ClientService for Node {
             }
             host.cluster_bus().set_working(true);
         }
-        self.requests.set_batch(Some(handle));
+        self.requests.set_pipeline(Some(handle));
         self.check_fast_path(handle);
     }
 
@@ -227,10 +227,10 @@ impl ClientService for Node {
     /// Slot migrations and the freeing of garbage can wait until [`Service::work`].
     #[inline]
     fn requests_end(&mut self, host: &mut Self::Host) {
-        if let Some(handle) = self.requests.batch() {
+        if let Some(handle) = self.requests.pipeline() {
             self.base.core_mut().record_client_memory(handle);
         }
-        self.requests.set_batch(None);
+        self.requests.set_pipeline(None);
         self.replication.primary.read_changes(&mut self.base);
         if self.base.is_cluster() {
             host.cluster_bus().set_working(false);
@@ -753,7 +753,7 @@ impl Node {
             shutdown.tick(below, persistence, replication, cluster);
             if !below.is_loading() {
                 replication.tick(below, persistence);
-                cluster.resume_orders(below, persistence, replication);
+                cluster.resume_view_actions(below, persistence, replication);
             }
             cluster.review_claims(below, replication);
             cluster.shared.iter_mut().for_each(|shared| shared.tick(below));

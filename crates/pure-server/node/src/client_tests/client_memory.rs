@@ -52,7 +52,7 @@ fn a_queued_large_argument_counts_once() {
     let mut request = OwnedRequest::new(["SET", "k"]);
     request.push_shared(&value);
     fill_input(&mut fixture, client, value.len());
-    fixture.send_batch(&[request], true);
+    fixture.send_pipeline(&[request], true);
     assert!(fixture.is_connected(client));
     assert_eq!(fixture.received(client), ["+QUEUED"]);
 }

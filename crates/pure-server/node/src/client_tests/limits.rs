@@ -24,7 +24,7 @@ fn slow_subscribers_are_disconnected() {
 }
 
 #[test]
-fn limits_apply_within_a_batch() {
+fn limits_apply_within_a_pipeline() {
     let mut fixture = Fixture::new();
     fixture.configure(&["client-output-buffer-limit", "normal 100000 0 0"]);
     let text = "x".repeat(30_000);

@@ -51,7 +51,7 @@ fn entries_have_the_configured_size() {
 
 #[test]
 fn large_requests_and_replies_are_kept_on_all_paths() {
-    for (is_batch, maxmemory) in [(false, "0"), (true, "0"), (true, "1gb")] {
+    for (is_pipeline, maxmemory) in [(false, "0"), (true, "0"), (true, "1gb")] {
         let mut fixture = Fixture::with_configuration(&[
             ("commandlog-request-larger-than", "50000"),
             ("commandlog-reply-larger-than", "50010"),
@@ -61,7 +61,7 @@ fn large_requests_and_replies_are_kept_on_all_paths() {
         let value = "v".repeat(50_000);
         let lines =
             [&["SET", "a", &value][..], &["GET", "a"], &["SET", "b", "1"], &["MGET", "a"], &["GET", "b"]];
-        fixture.send_batch(&lines.map(|words| OwnedRequest::new(words.iter().copied())), is_batch);
+        fixture.send_pipeline(&lines.map(|words| OwnedRequest::new(words.iter().copied())), is_pipeline);
         fixture.received(fixture.first());
         fixture.check_all(&[("COMMANDLOG LEN large-request", ":1"), ("COMMANDLOG LEN slow", ":0")]);
         fixture.check_start(

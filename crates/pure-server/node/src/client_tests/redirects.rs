@@ -19,7 +19,7 @@ fn a_replica_redirects_the_clients_that_can_follow() {
     ]);
     assert_eq!(fixture.received(blocked), [REDIRECT]);
     assert!(fixture.is_connected(blocked));
-    fixture.send_batch(&[OwnedRequest::new(["GET", "k"])], true);
+    fixture.send_pipeline(&[OwnedRequest::new(["GET", "k"])], true);
     assert_eq!(fixture.received(fixture.first()), [REDIRECT]);
     fixture.check_all(&[
         ("PING", "+PONG"),

@@ -147,7 +147,7 @@ pub(super) fn reserve_epoch(view: &ClusterView, leading: &mut Leading) {
 
 /// Whether no later leader of this shard can take these slots for safe, or lack a change up to this offset.
 /// The target has such changes, and each can be a part of a transaction with other slots.
-pub(super) fn may_grant(quorum: &Quorum, slots: &SlotSet, offset: u64) -> bool {
+pub(super) fn may_grant_slots(quorum: &Quorum, slots: &SlotSet, offset: u64) -> bool {
     if quorum.has_confirmed(offset) == Some(false) {
         record_situation("a grant waits for unconfirmed changes", || true);
         return false;

@@ -106,15 +106,15 @@ impl Peers {
 #[test]
 fn own_keys_take_the_fast_path_and_wait_in_the_queue() {
     let mut peers = Peers::new(&[]);
-    let batch = ["SET k2 a", "GET k1", "HLEN k2", "GET k2"].map(|line| OwnedRequest::new(line.split(' ')));
-    assert!(peers.fixture.send_batch(&batch, true));
+    let pipeline = ["SET k2 a", "GET k1", "HLEN k2", "GET k2"].map(|line| OwnedRequest::new(line.split(' ')));
+    assert!(peers.fixture.send_pipeline(&pipeline, true));
     peers.open_links();
     assert_eq!([OWN, OTHER].map(|port| peers.sent(port)), ["", "GET k1"]);
     assert_eq!(peers.fixture.received(peers.fixture.first()), ["+OK"]);
     assert!(!peers.fixture.node.only_answers(peers.fixture.first()));
     let replies = peers.answer(OTHER, ":1\r\n");
     assert!(replies.starts_with(":1 ; -WRONGTYPE") && replies.ends_with(" ; \"a\""), "{replies}");
-    assert!(peers.fixture.send_batch(&[], true) && peers.fixture.node.only_answers(peers.fixture.first()));
+    assert!(peers.fixture.send_pipeline(&[], true) && peers.fixture.node.only_answers(peers.fixture.first()));
     assert!(peers.fixture.text("INFO cluster").contains("forwarded_requests:1\r\nforwarding_errors:0\r\n"));
 }
 

@@ -1,10 +1,10 @@
 //! The node's side of a cluster. It exchanges messages with the cluster state machine, and carries out its
-//! orders. Outside a cluster it only remembers the targets of MIGRATE, and the imports of a primary or a
-//! file.
+//! view actions. Outside a cluster it only remembers the targets of MIGRATE, and the imports of a primary or
+//! a file.
 //!
 //! The state machine runs on the thread of the bus. It sends a [`ClusterView`] together with [`ViewAction`]s,
 //! such as to follow a primary or to drop the keys of lost slots. `apply_view` shows the view to each part,
-//! runs the orders, and confirms with [`NodeMessage::Applied`]. Orders wait while a dataset is being loaded.
+//! runs its actions, and confirms with [`NodeMessage::Applied`]. Actions wait while a dataset is loaded.
 //! In the other direction, [`ClusterState::report`] sends the status of replication, which elections need.
 
 mod claims;
@@ -86,7 +86,7 @@ pub(crate) struct ClusterState {
     slot_lineages: SlotLineages,
     /// Saves the keys of slots that this node has lost without a migration, before it deletes them.
     taken_slots: TakenSlots,
-    /// The permit for the order that follows the last command to leave the shard.
+    /// The permit for the view action that follows the last command to leave the shard.
     leaving_permit: Option<Permit>,
     /// `None` without `cluster-shared-settings`.
     pub shared: Option<Box<SharedSettings>>,
@@ -98,8 +98,8 @@ pub(crate) struct ClusterState {
     reported: Option<(NodeStatus, Monotonic)>,
     /// The replication offset at which the cluster state machine wants the next report.
     report_at_offset: Option<u64>,
-    /// Orders that arrived while the dataset was being loaded.
-    orders_after_load: Vec<ViewAction>,
+    /// View actions that arrived while the dataset was being loaded.
+    pending_view_actions: Vec<ViewAction>,
     /// `DEBUG DROP-CLUSTER-PACKET-FILTER`.
     drop_packet_filter: Option<i32>,
     /// The recent changes of the cluster, for `CLUSTER EVENTS`.
@@ -253,8 +253,9 @@ impl ClusterState {
         if self.migrations.exports.take_new() {
             self.review_claims(below, replication);
         }
-        let may_grant = |slots: &SlotSet, offset| claims::may_grant(&replication.quorum, slots, offset);
-        let Some((job, command)) = self.migrations.take_command(may_grant) else { return false };
+        let may_grant_slots =
+            |slots: &SlotSet, offset| claims::may_grant_slots(&replication.quorum, slots, offset);
+        let Some((job, command)) = self.migrations.take_command(may_grant_slots) else { return false };
         let safe = replication.quorum.leading().and_then(Leading::safe_slots).cloned().unwrap_or_default();
         let result = self.run_command(below, persistence, replication, command);
         self.migrations.command_ended(below, job, result, &safe);
@@ -317,8 +318,8 @@ impl ClusterState {
         self.report(below, replication);
     }
 
-    /// Runs the orders that arrived while the dataset was being loaded. Then reports the slots that have
-    /// keys. The cluster state machine checks whether these keys match the slots of this node.
+    /// Runs the view actions that arrived while the dataset was being loaded. Then reports the slots that
+    /// have keys. The cluster state machine checks whether these keys match the slots of this node.
     pub fn data_loaded(
         &mut self,
         below: &mut Below<'_>,
@@ -328,7 +329,7 @@ impl ClusterState {
         if !below.is_cluster() {
             return;
         }
-        self.resume_orders(below, persistence, replication);
+        self.resume_view_actions(below, persistence, replication);
         self.migrations.after_loading(below);
         let has_keys =
             |&slot: &u16| below.keys().slot_len(slot) > 0 && !self.migrations.imports.contains(slot);
@@ -401,8 +402,8 @@ impl ClusterState {
         replication.review_releases(below);
         self.migrations.finish_drops_of_own_slots(below, &view);
         redirect_blocked(below, &view);
-        self.orders_after_load.extend(view_actions);
-        self.resume_orders(below, persistence, replication);
+        self.pending_view_actions.extend(view_actions);
+        self.resume_view_actions(below, persistence, replication);
         // A provisional primary is elected before it has slots.
         let is_new_lead = |leading: &&Leading| view.role == ViewRole::Primary && !leading.has_passed_slots();
         if let Some(leading) = replication.quorum.leading().filter(is_new_lead) {
@@ -420,8 +421,8 @@ impl ClusterState {
         self.report(below, replication);
     }
 
-    /// Runs the orders of the cluster, unless they must wait for the end of a load.
-    pub fn resume_orders(
+    /// Runs the view actions, unless they must wait for the end of a load.
+    pub fn resume_view_actions(
         &mut self,
         below: &mut Below<'_>,
         persistence: &mut Persistence,
@@ -430,8 +431,8 @@ impl ClusterState {
         if below.is_loading() || replication.must_finish_loading(below.config()) {
             return;
         }
-        for order in std::mem::take(&mut self.orders_after_load) {
-            match order {
+        for action in std::mem::take(&mut self.pending_view_actions) {
+            match action {
                 ViewAction::Follow { primary, host: address, port } => {
                     replication.follow(below, primary, &address, port);
                     self.migrations.imports.forget_drops(below);

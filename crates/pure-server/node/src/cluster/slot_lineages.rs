@@ -49,7 +49,7 @@ impl SlotLineages {
             end_interrupted_histories(below, old, view);
         }
         if !Arc::ptr_eq(&old.owners, &view.owners) {
-            hand_over(below, migrations, old, view);
+            send_lineages(below, migrations, old, view);
             self.take_over(below, migrations, old, view);
             end_histories(below, migrations, old, view);
         }
@@ -119,7 +119,7 @@ impl SlotLineages {
 
 /// Sends the lineage of the slots that have left after a migration.
 /// Slots that were only taken away pass no lineage on.
-fn hand_over(below: &mut Below<'_>, migrations: &Migrations, old: &ClusterView, view: &ClusterView) {
+fn send_lineages(below: &mut Below<'_>, migrations: &Migrations, old: &ClusterView, view: &ClusterView) {
     let mut slots_by_owner = BTreeMap::<NodeId, SlotRanges>::new();
     for slot in own_slots(old).minus(&own_slots(view)).iter() {
         let Some(owner) = view.owners.get(slot).and_then(|key| view.node(key)) else { continue };

@@ -210,7 +210,7 @@ impl Node {
         request: Request<'_>,
     ) -> RequestStatus {
         let Some(mut session) = self.base.core_mut().clients.take(handle) else { return RequestStatus::Done };
-        let is_fast = self.requests.is_in_batch(handle) && self.path_for(&session) == Path::Fast;
+        let is_fast = self.requests.is_in_pipeline(handle) && self.path_for(&session) == Path::Fast;
         let command =
             is_fast.then(|| self.requests.fast_path_command(&self.base.core().names, &request)).flatten();
         let run = |command| self.run_on_fast_path::<false>(now, host, handle, &mut session, command, request);

@@ -69,7 +69,7 @@ pub(super) fn exec(context: &mut NodeContext<'_>, _: Arguments<'_>) -> Outcome {
     let is_plain = || !was_watching && is_plain(&transaction);
     if needs_partners(context, &transaction) || searches_all_shards(context, &transaction) && is_plain() {
         let is_plain = is_plain();
-        return hand_over(context, transaction, is_plain);
+        return run_as_span(context, transaction, is_plain);
     }
     let has_script = || transaction.queue.iter().any(|(command, _)| command.has(Properties::SCRIPT));
     if context.session.takes_trials() && has_script() {
@@ -120,7 +120,7 @@ fn is_plain(transaction: &Transaction) -> bool {
 }
 
 /// Lets a transaction run as a span. Only a forwarding node can carry watches and restrictions into one.
-fn hand_over(context: &mut NodeContext<'_>, transaction: Transaction, is_plain: bool) -> Outcome {
+fn run_as_span(context: &mut NodeContext<'_>, transaction: Transaction, is_plain: bool) -> Outcome {
     if context.session.takes_trials() {
         give_back(context, CROSS_SHARD);
         return Ok(());

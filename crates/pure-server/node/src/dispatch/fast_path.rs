@@ -11,8 +11,8 @@
 //!
 //! A command that fails a check of the guarded path takes the full path, which knows the order of errors.
 //!
-//! The node chooses the path once for each batch of requests, and again after each command on the full path.
-//! The other commands do not change the conditions.
+//! The node chooses the path once for each pipeline of requests, and again after each command on the full
+//! path. The other commands do not change the conditions.
 
 use super::checks::{limit_clients, prepare_tracking};
 use super::run::{DataCommand, Handled};
@@ -32,10 +32,10 @@ use shoal_server_core::{Handle, RequestStatus, Session, TrackingSummary};
 use shoal_state_machine::Now;
 
 impl Node {
-    /// Checks the conditions of the fast path again, if this client has a batch.
+    /// Checks the conditions of the fast path again, if this client has a pipeline.
     /// A command outside the fast path may have changed them.
     pub(crate) fn check_fast_path(&mut self, handle: Handle) {
-        if !self.requests.is_in_batch(handle) {
+        if !self.requests.is_in_pipeline(handle) {
             return;
         }
         let core = self.base.core();
@@ -102,7 +102,7 @@ impl Node {
         command: &'static Command,
         request: Request<'_>,
     ) -> bool {
-        debug_assert_eq!(self.path_for(session), Path::Transaction, "since the batch began: {session:?}");
+        debug_assert_eq!(self.path_for(session), Path::Transaction, "since the pipeline began: {session:?}");
         debug_assert!(!command.flags.contains(Flags::NO_MULTI) && !command.has(Properties::NOT_QUEUED));
         let keys = RequestKeys::new(command, request);
         if self.base.is_cluster()
@@ -132,7 +132,7 @@ impl Node {
             return false;
         }
         let base = &mut self.base;
-        // The first command of a batch measures the new input of its client.
+        // The first command of a pipeline measures the new input of its client.
         if !limit_clients(base, now, host, handle, session, self.requests.ended_us().is_none()) {
             return false;
         }
@@ -170,7 +170,7 @@ impl Node {
         command: &'static Command,
         request: Request<'_>,
     ) -> Result<RequestStatus, Box<Session>> {
-        debug_assert_eq!(self.path_for(&session), Path::Fast, "since the batch began: {session:?}");
+        debug_assert_eq!(self.path_for(&session), Path::Fast, "since the pipeline began: {session:?}");
         let check = || {
             self.cluster.router.check(
                 &self.base,

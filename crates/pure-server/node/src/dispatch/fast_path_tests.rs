@@ -1,5 +1,5 @@
 //! Compares the fast and the guarded path with the full path.
-//! Two nodes run the same random commands, several in each batch. One of them always takes the full path.
+//! Two nodes run the same random commands, several in each pipeline. One of them always takes the full path.
 
 use crate::testing::Fixture;
 use shoal_change_log::StreamLog;
@@ -9,10 +9,10 @@ use shoal_server_core::Handle;
 use shoal_state_machine::Rng;
 
 const SEEDS: u64 = 24;
-const BATCHES: usize = 150;
-const BATCH_MAX: u64 = 12;
+const PIPELINES: usize = 150;
+const PIPELINE_MAX: u64 = 12;
 
-/// The requests of another client before each batch. All but the first lead to the guarded path.
+/// The requests of another client before each pipeline. All but the first lead to the guarded path.
 const SITUATIONS: [&[&str]; 8] = [
     &[],
     &["CONFIG SET maxmemory 100mb maxmemory-policy allkeys-lru"],
@@ -103,9 +103,9 @@ fn random_request(rng: &mut Rng) -> OwnedRequest {
     filled(template, rng)
 }
 
-/// A third of the batches are whole transactions.
-fn random_batch(rng: &mut Rng) -> Vec<OwnedRequest> {
-    let mut requests: Vec<_> = (0..=rng.below(BATCH_MAX)).map(|_| random_request(rng)).collect();
+/// A third of the pipelines are whole transactions.
+fn random_pipeline(rng: &mut Rng) -> Vec<OwnedRequest> {
+    let mut requests: Vec<_> = (0..=rng.below(PIPELINE_MAX)).map(|_| random_request(rng)).collect();
     if rng.chance(1, 3) {
         requests.insert(0, OwnedRequest::new(["MULTI"]));
         requests.push(OwnedRequest::new(["EXEC"]));
@@ -171,10 +171,10 @@ fn all_paths_have_the_same_effects() {
         let mut rng = Rng::new(seed);
         let mut nodes = [observed_node(seed), observed_node(seed)];
         let others = nodes.each_mut().map(|(fixture, _)| fixture.connect());
-        let mut fast_batches = 0;
-        for batch in 0..BATCHES {
-            let requests = random_batch(&mut rng);
-            // BLPOP ends before the next batch.
+        let mut fast_pipelines = 0;
+        for pipeline in 0..PIPELINES {
+            let requests = random_pipeline(&mut rng);
+            // BLPOP ends before the next pipeline.
             let pause_ms = 10 + if rng.chance(1, 4) { rng.below(3000) } else { 0 };
             let situation = SITUATIONS[seed as usize % SITUATIONS.len()];
             let lines: Vec<_> = situation.iter().map(|line| filled(line, &mut rng)).collect();
@@ -187,9 +187,9 @@ fn all_paths_have_the_same_effects() {
                 fixture.host.facts.used_memory_bytes = used_bytes;
             }
             let [fast, full] = &mut nodes;
-            fast_batches += usize::from(fast.0.send_batch(&requests, true));
-            assert!(!full.0.send_batch(&requests, false));
-            let shown = format!("seed {seed}, batch {batch}: {requests:?}");
+            fast_pipelines += usize::from(fast.0.send_pipeline(&requests, true));
+            assert!(!full.0.send_pipeline(&requests, false));
+            let shown = format!("seed {seed}, pipeline {pipeline}: {requests:?}");
             for (fixture, _) in [&mut *fast, &mut *full] {
                 fixture.advance_ms(pause_ms);
             }
@@ -202,6 +202,6 @@ fn all_paths_have_the_same_effects() {
             assert_eq!(stream_bytes(&fast.0), stream_bytes(&full.0), "replication stream after {shown}");
         }
         assert!(!stream_bytes(&nodes[0].0).is_empty());
-        assert!(fast_batches > BATCHES / 10, "seed {seed}: {fast_batches} batches");
+        assert!(fast_pipelines > PIPELINES / 10, "seed {seed}: {fast_pipelines} pipelines");
     }
 }

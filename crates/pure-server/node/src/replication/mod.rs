@@ -406,7 +406,7 @@ impl Replication {
         expired.iter().for_each(|(database, key)| below.changes_mut().add_removal(*database, [word, key]));
     }
 
-    /// Follows a primary, as the cluster state machine has ordered.
+    /// Follows a primary, as the cluster state machine demands.
     /// Does nothing if this node follows it already.
     pub fn follow(&mut self, below: &mut Below<'_>, node: NodeId, address: &str, port: u16) {
         let is_same_node = self.guard.node() == Some(node);

@@ -95,10 +95,10 @@ impl Surroundings<'_> {
         // Simulations ask INFO after every step.
         let is_checked = !is_special && name != b"INFO";
         let before = (is_checked.then(|| small_digest(node.keyspace())).flatten(), recorded_changes(node));
-        node.requests.set_batch(Some(client));
+        node.requests.set_pipeline(Some(client));
         node.check_fast_path(client);
         let status = node.execute(self.host.clock, self.host, client, request.as_request());
-        node.requests.set_batch(None);
+        node.requests.set_pipeline(None);
         if before.0.is_some() && before.1 == recorded_changes(node) {
             let name = String::from_utf8_lossy(&name);
             assert_eq!(small_digest(node.keyspace()), before.0, "{name} changes data without recording it");

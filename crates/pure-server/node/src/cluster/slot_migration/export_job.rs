@@ -70,7 +70,7 @@ pub(super) struct ExportJob {
     draining: Option<(Monotonic, Monotonic)>,
     /// The cluster state machine must give up the slots, as soon as a majority has the stream up to this
     /// offset.
-    wants_grant: Option<u64>,
+    wants_slot_grant: Option<u64>,
     /// The cluster state machine was told to claim the granted slots again.
     is_reclaiming: bool,
     has_ended: bool,
@@ -120,7 +120,7 @@ impl ExportJob {
             slowed_until: None,
             hold: None,
             draining: None,
-            wants_grant: None,
+            wants_slot_grant: None,
             is_reclaiming: false,
             has_ended: false,
         };
@@ -171,8 +171,11 @@ impl ExportJob {
         self.draining.is_some() && self.facts.set.contains(slot)
     }
 
-    pub fn take_command(&mut self, may_grant: impl Fn(&SlotSet, u64) -> bool) -> Option<ClusterCommand> {
-        let wish = self.wants_grant.take_if(|offset| may_grant(&self.facts.set, *offset));
+    pub fn take_command(
+        &mut self,
+        may_grant_slots: impl Fn(&SlotSet, u64) -> bool,
+    ) -> Option<ClusterCommand> {
+        let wish = self.wants_slot_grant.take_if(|offset| may_grant_slots(&self.facts.set, *offset));
         wish.map(|_| ClusterCommand::GrantSlots { slots: self.facts.slots.clone() })
     }
 
@@ -380,18 +383,18 @@ impl ExportJob {
                 }
                 ExportOutput::PauseAll => {
                     self.hold = Some(Hold::All);
-                    self.wants_grant = Some(below.stream().changed_until());
+                    self.wants_slot_grant = Some(below.stream().changed_until());
                 }
                 ExportOutput::Release => {
                     self.reclaim(below, None);
                     self.hold = None;
-                    self.wants_grant = None;
+                    self.wants_slot_grant = None;
                     below.resume_deferred();
                 }
                 ExportOutput::Revoke { epoch_max } => {
                     below.warn("A granted slot migration is revoked.");
                     // A grant that still waits for the members has given nothing away, so it needs no votes.
-                    let was_made = self.wants_grant.take().is_none();
+                    let was_made = self.wants_slot_grant.take().is_none();
                     record_situation("a grant that waits for the members is revoked", || !was_made);
                     self.reclaim(below, was_made.then_some(epoch_max));
                 }
@@ -517,7 +520,7 @@ pub(super) fn connect(below: &mut Below<'_>, ticket: u64, node: NodeId) -> bool 
 }
 
 /// Converts the answer of the cluster state machine to a grant.
-pub(super) fn input_after_grant(result: CommandResult, safe: &SafeSlots) -> ExportInput {
+pub(super) fn input_after_slot_grant(result: CommandResult, safe: &SafeSlots) -> ExportInput {
     match result.map(|reply| reply.number()) {
         Ok(Some(epoch)) => ExportInput::GrantMade { config_epoch: safe.epoch_to_exceed(epoch) },
         Ok(None) => ExportInput::NotGranted(NO_EPOCH.to_owned()),

@@ -110,9 +110,9 @@ impl Exports {
     #[inline]
     pub(super) fn take_command(
         &mut self,
-        may_grant: impl Fn(&SlotSet, u64) -> bool,
+        may_grant_slots: impl Fn(&SlotSet, u64) -> bool,
     ) -> Option<(JobName, ClusterCommand)> {
-        self.jobs.iter_mut().find_map(|job| Some((job.facts().name, job.take_command(&may_grant)?)))
+        self.jobs.iter_mut().find_map(|job| Some((job.facts().name, job.take_command(&may_grant_slots)?)))
     }
 
     pub(super) fn reclaimed(&mut self, base: &mut Base, past: &mut Archive, slots: &SlotRanges) {

@@ -167,7 +167,7 @@ impl Imports {
         self.hide_slots(base);
     }
 
-    /// Keeps the keys of these slots until [`Imports::release_all_but`], even if their deletion is ordered.
+    /// Keeps the keys of these slots until [`Imports::release_all_but`], even if a view action drops them.
     pub fn hold(&mut self, slots: &SlotRanges) {
         self.drops.hold(slots);
     }
@@ -365,7 +365,7 @@ mod tests {
     }
 
     #[test]
-    fn kept_slots_stay_until_the_order_to_drop_them() {
+    fn kept_slots_stay_until_a_view_action_drops_them() {
         let mut ground = Ground::new("cluster-enabled yes");
         let below = &mut ground.below();
         let past = &mut Archive::default();

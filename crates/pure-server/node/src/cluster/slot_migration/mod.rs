@@ -39,7 +39,7 @@ pub(crate) use key_deletion::propagate_deletions;
 use crate::base::Below;
 use crate::dataset::ImportMark;
 use crate::host::SnapshotReport;
-use export_job::{ExportJob, input_after_grant};
+use export_job::{ExportJob, input_after_slot_grant};
 use exports::Exports;
 use facts::Archive;
 use import_job::ImportJob;
@@ -326,9 +326,10 @@ impl Migrations {
     #[inline]
     pub(super) fn take_command(
         &mut self,
-        may_grant: impl Fn(&SlotSet, u64) -> bool,
+        may_grant_slots: impl Fn(&SlotSet, u64) -> bool,
     ) -> Option<(JobKey, ClusterCommand)> {
-        let of_export = self.exports.take_command(may_grant).map(|(name, command)| ((name, false), command));
+        let of_export =
+            self.exports.take_command(may_grant_slots).map(|(name, command)| ((name, false), command));
         of_export.or_else(|| self.imports.take_command().map(|(name, command)| ((name, true), command)))
     }
 
@@ -345,7 +346,7 @@ impl Migrations {
             let is_meant = |job: &ImportJob| job.facts().name == name;
             imports.each(below, past, is_meant, |job, below, drops| job.claimed(below, drops, &result));
         } else {
-            exports.input(below, past, |job| job.facts().name == name, &input_after_grant(result, safe));
+            exports.input(below, past, |job| job.facts().name == name, &input_after_slot_grant(result, safe));
         }
     }
 

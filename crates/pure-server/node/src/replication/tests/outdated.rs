@@ -72,7 +72,7 @@ fn pipelines_transactions_scripts_and_payloads_are_refused_too() {
     check_refused(&mut primary, "EXEC");
     check_refused(&mut primary, "EVAL \"redis.call('DEL','k') redis.call('JSON.SET','k','$','1')\" 0");
     let restore = OwnedRequest::new([&b"RESTORE"[..], b"k", b"0", &payload]);
-    primary.send_batch(&[OwnedRequest::new(["JSON.SET", "k", "$", "1"]), restore], true);
+    primary.send_pipeline(&[OwnedRequest::new(["JSON.SET", "k", "$", "1"]), restore], true);
     let replies = primary.received(client);
     assert!(replies.len() == 2 && replies.iter().all(|reply| reply.contains("hold JSON")), "{replies:?}");
     primary.check("DBSIZE", ":0");

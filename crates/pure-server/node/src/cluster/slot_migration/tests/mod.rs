@@ -63,9 +63,9 @@ fn keys_of_all_types_move_with_what_changes_meanwhile() {
     assert_eq!(state(&mut pair.source), "failover-granted");
     let slots: SlotRanges = [SLOT].into_iter().collect();
     let count = pair.source.node.keyspace().len();
-    for order in [ViewAction::HideSlots { slots: slots.clone() }, ViewAction::DropSlots { slots }] {
-        let is_hidden_only = matches!(order, ViewAction::HideSlots { .. });
-        show(&mut pair.source, view(SOURCE, TARGET), vec![order]);
+    for action in [ViewAction::HideSlots { slots: slots.clone() }, ViewAction::DropSlots { slots }] {
+        let is_hidden_only = matches!(action, ViewAction::HideSlots { .. });
+        show(&mut pair.source, view(SOURCE, TARGET), vec![action]);
         assert_eq!(state(&mut pair.source), "success");
         pair.source.check_start("GET {a}string", "-MOVED 15495 127.0.0.1:7001");
         pair.source.check("DBSIZE", ":1");
@@ -217,7 +217,7 @@ fn a_link_lost_after_the_grant_is_opened_again() {
     for is_taken in [false, true] {
         let mut pair = Pair::new();
         pair.source.run("SET {a}k v");
-        pair.up_to_grant();
+        pair.up_to_slot_grant();
         if is_taken {
             pair.expect_claim();
             pair.forth();
@@ -445,7 +445,7 @@ fn missing_libraries_move_with_the_slots() {
     pair.source.run(&load("new", 1));
     pair.source.run(&load("own", 2));
     pair.target.run(&load("own", 3));
-    pair.up_to_grant();
+    pair.up_to_slot_grant();
     pair.target.check("FCALL new 0", ":1");
     pair.target.check("FCALL own 0", ":3");
 }
@@ -620,8 +620,8 @@ fn source_without_room_for_a_lost_slot() -> Fixture {
     for _ in 0..2 {
         show(&mut source, view(SOURCE, SOURCE), Vec::new());
         source.check("SET {a}key value", "+OK");
-        let order = ViewAction::DropSlots { slots: SlotRanges::one(SLOT) };
-        show(&mut source, view(SOURCE, TARGET), vec![order]);
+        let action = ViewAction::DropSlots { slots: SlotRanges::one(SLOT) };
+        show(&mut source, view(SOURCE, TARGET), vec![action]);
         Pair::drop_keys(&mut source);
     }
     assert_eq!(source.host.kept_files, 1);

@@ -201,7 +201,7 @@ impl Pair {
     }
 
     /// Runs a migration up to the grant. The next [`Pair::forth`] claims the slots.
-    pub fn up_to_grant(&mut self) {
+    pub fn up_to_slot_grant(&mut self) {
         self.begin();
         self.run();
         self.snapshot();
