@@ -36,7 +36,7 @@ pub(super) struct Cut {
     pub offsets: Vec<u64>,
     /// The slots that each timeline gives. No other timeline has its own ones.
     pub holdings: Vec<Holding>,
-    /// The spans whose prepared branches must be applied.
+    /// The spans whose prepared parts must be applied.
     pub committed: BTreeSet<SpanId>,
 }
 

@@ -131,7 +131,8 @@ impl Replay {
         })
     }
 
-    /// Runs the stream up to this offset, and then the branches that are committed but not applied there.
+    /// Runs the stream up to this offset, and then the parts of spans that are committed but not applied
+    /// there.
     pub fn run(&mut self, timeline: &LocalTimeline, end: u64, committed: &BTreeSet<SpanId>) -> Outcome {
         commands::for_each(timeline, end, |_, request| {
             self.take(request).map_err(|error| error.reworded(|reason| failure(&request, reason)))

@@ -12,8 +12,8 @@
 //! objects that the catalog no longer needs. `--keep` makes old timelines *obsolete*, but they are dropped
 //! only after an audit has shown that the remaining ones are whole.
 
-use super::branch::Piece;
 use super::counts::Counts;
+use super::id_change::Piece;
 use super::retention::{self, Keep, Plan};
 use super::upkeep::{Needed, Upkeep, Upkept};
 use crate::archive::{Archive, BATCHES, CATALOGS};

@@ -9,10 +9,10 @@
 //! wait, and this module prepares the start.
 
 mod announcer;
-mod branch;
 mod counts;
 mod dating;
 mod history;
+mod id_change;
 mod journal;
 mod lag;
 mod lease;

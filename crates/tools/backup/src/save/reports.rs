@@ -6,8 +6,8 @@
 //!           └─ begin_snapshot ─▶ after_snapshot ──┘
 //! ```
 
-use super::branch::{Branch, Piece};
 use super::dating::{Beginning, Dating};
+use super::id_change::{IdChange, Piece};
 use super::placing::Placing;
 use super::prober::Reading;
 use crate::catalog::TimelineId;
@@ -32,7 +32,7 @@ pub(super) enum Report {
         offset: u64,
         replication_id: String,
         /// `None` if the ID has not changed, or the primary does not say where.
-        branch: Option<Branch>,
+        id_change: Option<IdChange>,
     },
     /// A snapshot follows.
     Began {
@@ -40,7 +40,7 @@ pub(super) enum Report {
         origin: u64,
         keys: u64,
         /// The position at which the stream has got its ID, if the primary shows one.
-        parent: Option<Branch>,
+        parent: Option<IdChange>,
         /// See [`crate::catalog::Timeline::named_holding`].
         named_holding: Option<Holding>,
     },
@@ -127,13 +127,13 @@ impl Opening {
             fail!(Server: "it continues a stream instead of sending a snapshot")
         };
         let new_id = new_id.unwrap_or_else(|| replication_id.clone());
-        let branch = self.branch_between(replication_id, &new_id);
+        let id_change = self.id_change_between(replication_id, &new_id);
         let report =
-            Report::Continued { timeline: *timeline, offset: *offset, replication_id: new_id, branch };
+            Report::Continued { timeline: *timeline, offset: *offset, replication_id: new_id, id_change };
         Ok((report, self.stream(*offset, Some(*last))))
     }
 
-    fn branch_between(&self, old_id: &str, new_id: &str) -> Option<Branch> {
+    fn id_change_between(&self, old_id: &str, new_id: &str) -> Option<IdChange> {
         let status = &self.reading.status;
         let (parent_id, offset) = &status.parent;
         let has_parent =
@@ -141,13 +141,13 @@ impl Opening {
         if !has_parent || parent_id != old_id || status.replication_id != new_id {
             return None;
         }
-        Some(Branch { parent_id: parent_id.clone(), offset: *offset })
+        Some(IdChange { parent_id: parent_id.clone(), offset: *offset })
     }
 
     /// The primary has announced a snapshot at the offset `origin`.
     pub fn begin_snapshot(&self, replication_id: String, origin: u64) -> Report {
         let status = &self.reading.status;
-        let parent = self.branch_between(&status.parent.0, &replication_id);
+        let parent = self.id_change_between(&status.parent.0, &replication_id);
         let node = &status.node;
         let named_holding = (!self.is_marked && !node.id.is_empty()).then(|| Holding {
             own: node.slots.iter().copied().collect(),

@@ -49,7 +49,7 @@ mod tests {
     use crate::audit::Findings;
     use crate::catalog::{Point, Timeline};
     use crate::periods::{self, tests::timeline};
-    use crate::save::branch::Piece;
+    use crate::save::id_change::Piece;
     use crate::save::journal::Rules;
 
     #[test]

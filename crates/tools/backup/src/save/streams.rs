@@ -2,7 +2,7 @@
 //! [`Assignment`] and `renewal` decide that. This module turns their decisions into [`ReaderInstruction`]s,
 //! and passes the reports of the readers to the journal.
 
-use super::branch::{Branch, Piece};
+use super::id_change::{IdChange, Piece};
 use super::journal::Journal;
 use super::notices::Notices;
 use super::prober::Reading;
@@ -62,9 +62,9 @@ struct Stream {
     timeline: Option<TimelineId>,
     replication_id: String,
     /// The position at which a continued stream has got its ID.
-    branch: Option<Branch>,
+    id_change: Option<IdChange>,
     /// The same for a stream that begins with a snapshot.
-    parent: Option<Branch>,
+    parent: Option<IdChange>,
 }
 
 pub(super) struct Streams {
@@ -88,12 +88,12 @@ pub(super) struct Streams {
 
 impl Stream {
     fn store(&self, timeline: TimelineId, piece: Piece, journal: &mut Journal) -> Outcome {
-        let Some(branch) = &self.branch else {
+        let Some(id_change) = &self.id_change else {
             return journal.add_stream(timeline, &self.replication_id, piece);
         };
-        let (common, rest) = branch.split(piece);
+        let (common, rest) = id_change.split(piece);
         if let Some(common) = common {
-            journal.add_stream(timeline, &branch.parent_id, common)?;
+            journal.add_stream(timeline, &id_change.parent_id, common)?;
         }
         rest.map_or(Ok(()), |rest| journal.add_stream(timeline, &self.replication_id, rest))
     }
@@ -293,18 +293,18 @@ impl Streams {
                 self.clock_leads_ms.extend(reading.exact_lead_ms().map(|lead_ms| (address, lead_ms)));
                 stream.count_keys(&reading, journal);
             }
-            Report::Continued { timeline, offset, replication_id, branch }
+            Report::Continued { timeline, offset, replication_id, id_change }
                 if journal.continue_timeline(timeline, offset)? =>
             {
                 stream.timeline = Some(timeline);
                 stream.replication_id = replication_id;
-                stream.branch = branch;
+                stream.id_change = id_change;
                 notices.end(&address);
                 notices.print(&format!("Continuing with the changes of {address}."));
             }
             Report::Continued { .. } => self.end_where(journal, |other, _| other == id),
             Report::Began { replication_id, origin, keys, parent, named_holding } => {
-                // If the stream has branched at the snapshot, both IDs have its data.
+                // If the stream has got its ID at the snapshot, both IDs have its data.
                 let same_data = parent.as_ref().filter(|parent| parent.offset == origin);
                 let parent_id = same_data.map(|parent| parent.parent_id.clone());
                 stream.parent = parent;
@@ -378,7 +378,7 @@ impl Streams {
             is_renewal: renewed.is_some(),
             timeline: None,
             replication_id: String::new(),
-            branch: None,
+            id_change: None,
             parent: None,
         };
         self.streams.insert(id, stream);

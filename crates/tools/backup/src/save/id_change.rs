@@ -8,7 +8,7 @@ use crate::catalog::Point;
 
 /// The position at which a stream has got a new ID.
 #[derive(Clone, Debug)]
-pub(super) struct Branch {
+pub(super) struct IdChange {
     pub parent_id: String,
     /// The offset of the last byte that both streams have.
     pub offset: u64,
@@ -22,7 +22,7 @@ pub(super) struct Piece {
     pub points: Vec<Point>,
 }
 
-impl Branch {
+impl IdChange {
     /// Splits a piece into the part that belongs to the parent, and the rest.
     pub fn split(&self, mut piece: Piece) -> (Option<Piece>, Option<Piece>) {
         if piece.start >= self.offset {
@@ -50,12 +50,12 @@ mod tests {
     fn parts_at(offset: u64) -> [Option<(u64, usize, usize)>; 2] {
         let points = [104, 110].map(|offset| Point { offset, ..Point::default() });
         let piece = Piece { start: 100, bytes: vec![0; 10], points: points.to_vec() };
-        let (common, rest) = Branch { parent_id: String::new(), offset }.split(piece);
+        let (common, rest) = IdChange { parent_id: String::new(), offset }.split(piece);
         [common, rest].map(|part| part.map(|part| (part.start, part.bytes.len(), part.points.len())))
     }
 
     #[test]
-    fn the_parent_gets_the_bytes_and_points_up_to_the_branch() {
+    fn the_parent_gets_the_bytes_and_points_up_to_the_change() {
         assert_eq!(parts_at(100), [None, Some((100, 10, 2))]);
         assert_eq!(parts_at(103), [Some((100, 3, 0)), Some((103, 7, 2))]);
         assert_eq!(parts_at(104), [Some((100, 4, 1)), Some((104, 6, 1))]);
