@@ -141,7 +141,7 @@ pub(crate) fn remove(catalog: &mut Catalog, obsolete: BTreeMap<TimelineId, Permi
     assert!(ids.iter().all(is_own), "the timelines of other sources stay");
     let proven = obsolete.iter().filter(|(_, permit)| permit.basis() != Basis::GivenUp);
     let contained = proven.map(|(id, _)| *id).collect();
-    keep_verdicts(catalog, &ids, &contained);
+    store_verdicts(catalog, &ids, &contained);
     // The backup withdraws each reported loss that it no longer finds. The loss of a state that is given up
     // is still true, so the catalog forgets the report, and the source keeps listing it.
     catalog.reported.retain(|loss| !ids.contains(&loss.timeline) || contained.contains(&loss.timeline));
@@ -178,7 +178,7 @@ fn decide(id: TimelineId, timeline: &Timeline, is_in_use: bool, facts: &Facts<'_
         Fate::AwaitsProof => Decision::Keep(KeepReason::AwaitsProof),
         _ if facts.awaiting.contains(&id) => Decision::Keep(KeepReason::AwaitsProof),
         Fate::Contained(proof) => Decision::Delete(Permit::contained(proof)),
-        // `keep_verdicts` has stored the proof. The timeline that gave it was removed only with a permit.
+        // `store_verdicts` has stored the proof. The timeline that gave it was removed only with a permit.
         Fate::Settled => Decision::Delete(Permit::saved()),
         // Each break has a last state. That is not among those that stay, so it was given up.
         Fate::Broken(_) => Decision::Delete(Permit::given_up("--set-aside")),
@@ -214,20 +214,29 @@ fn timelines_if_harmed_ones_return(
     kept.into_iter().flat_map(|state| state.timelines).collect()
 }
 
-/// Stores the verdicts that the timelines in `removed` justify, because later lineages may no longer name the
-/// streams that these verdicts need. `contained` are the removed timelines that have a proof themselves.
-fn keep_verdicts(catalog: &mut Catalog, removed: &BTreeSet<TimelineId>, contained: &BTreeSet<TimelineId>) {
+/// Stores in the catalog what the timelines in `removed` prove about the others, before they are removed.
+///
+/// A verdict is usually computed again each time, from the lineages of later timelines. The remaining
+/// lineages may no longer name the streams that it needs, so a proven timeline would look like a break.
+/// `contained` are those removed timelines that have a proof themselves.
+fn store_verdicts(catalog: &mut Catalog, removed: &BTreeSet<TimelineId>, contained: &BTreeSet<TimelineId>) {
+    // All verdicts come from this unchanged copy, so none depends on another one that was just stored.
     let own = of_present_source(catalog);
     let periods = periods::of(&own);
     let succession = Succession::new(&own, &periods);
     let removed_ms = removed.iter().filter_map(|id| own.timelines.get(id)).map(Timeline::last_ms).max();
-    for (id, before) in &own.timelines {
+    for (id, unchanged) in &own.timelines {
         let Some(timeline) = catalog.timelines.get_mut(id) else { continue };
-        let is_earlier = Some(id) < removed.last() && Some(before.last_ms()) < removed_ms;
-        timeline.is_settled |= is_earlier && matches!(succession.fate(*id, before), Fate::Contained(_));
-        if let Some(fork) = &mut timeline.fork {
-            fork.is_superseded = succession.is_superseded(*id, before);
+        // The proof for a timeline comes from one that has begun later, and ends later.
+        let may_lose_proof = removed.last().is_some_and(|removed_id| id < removed_id)
+            && removed_ms.is_some_and(|removed_ms| unchanged.last_ms() < removed_ms);
+        if may_lose_proof && matches!(succession.fate(*id, unchanged), Fate::Contained(_)) {
+            timeline.is_settled = true;
         }
+        if let Some(fork) = &mut timeline.fork {
+            fork.is_superseded = succession.is_superseded(*id, unchanged);
+        }
+        // A timeline that is given up takes its data with it, so it settles no slot that has moved to it.
         succession.settle_departures(timeline, contained);
     }
 }

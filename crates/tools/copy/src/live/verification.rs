@@ -166,43 +166,15 @@ impl Verification {
         Ok(prepared)
     }
 
-    /// The source must be paused, and the destination must have all its writes.
-    /// Without `is_exact`, any changed key can differ.
+    /// Begins the comparison in the pause. The source must be paused, and the destination must have all its
+    /// writes. Without `is_exact`, any changed key can differ.
     pub fn finish(&mut self, copy: &mut dyn Following, is_exact: bool) -> StepResult<Verified> {
         self.take_changed(copy);
-        if self.has_unknown && (!is_exact || self.doubts_modules()) {
-            self.found = None;
+        let unknown_keys_may_differ = self.has_unknown && (!is_exact || self.doubts_modules());
+        match self.found.take() {
+            Some(found) if !unknown_keys_may_differ => self.compare_known_keys(copy, found, is_exact),
+            _ => self.begin_pass_over_all_keys(),
         }
-        let Some(Found { mut different, mut unproven }) = self.found.take() else {
-            let pass =
-                self.sides.as_ref().map(|sides| Pass::new(&sides[0], &self.choice)).ok_or_else(ended)?;
-            return Ok(Verified { compared: 0, has_skipped: false, different: Vec::new(), pass: Some(pass) });
-        };
-        let mut unsettled = std::mem::take(&mut self.unsettled);
-        unproven.append(&mut self.doubtful(copy, &unsettled)?);
-        if !is_exact {
-            unproven.append(&mut unsettled);
-        }
-        let mut has_skipped = self.has_unknown;
-        self.beside(copy, move |sides| {
-            let began_at = Instant::now();
-            let mut compared = different.union(&unproven).count() as u64;
-            unsettled.retain(|key| !unproven.contains(key) && !different.contains(key));
-            // Nothing shows that these are right, so neither their size nor the time excuses them.
-            different.extend(differing(sides, &Vec::from_iter(unproven))?);
-            let unsettled = Vec::from_iter(unsettled);
-            let mut rest = unsettled.chunks(READ_TOGETHER).peekable();
-            while let Some(keys) = rest.next_if(|_| began_at.elapsed() < PAUSED_TIME) {
-                let chosen = without_large(&mut sides[1], keys)?;
-                different.extend(differing(sides, &chosen)?);
-                compared += chosen.len() as u64;
-                has_skipped |= chosen.len() < keys.len();
-            }
-            has_skipped |= rest.peek().is_some();
-            // A key can expire between its two reads, so each one is read again.
-            let different = differing(sides, &Vec::from_iter(different))?;
-            Ok(Verified { compared, has_skipped, different, pass: None })
-        })
     }
 
     /// The next keys that must be copied again. The result is empty after the last ones.
@@ -260,6 +232,30 @@ impl Verification {
         keys: Vec<Key>,
     ) -> StepResult<Vec<(Key, Difference)>> {
         self.beside(copy, move |sides| differences(sides, &keys))
+    }
+
+    /// Compares nothing yet, because [`Verification::next_different`] reads the keys in parts.
+    fn begin_pass_over_all_keys(&self) -> StepResult<Verified> {
+        let [source, _] = self.sides.as_ref().ok_or_else(ended)?;
+        let pass = Pass::new(source, &self.choice);
+        Ok(Verified { compared: 0, has_skipped: false, different: Vec::new(), pass: Some(pass) })
+    }
+
+    /// Compares the keys that [`Verification::prepare`] has not seen equal, and those that have changed.
+    fn compare_known_keys(
+        &mut self,
+        copy: &mut dyn Following,
+        mut found: Found,
+        is_exact: bool,
+    ) -> StepResult<Verified> {
+        let mut changed = std::mem::take(&mut self.unsettled);
+        found.unproven.append(&mut self.doubtful(copy, &changed)?);
+        if !is_exact {
+            found.unproven.append(&mut changed);
+        }
+        let mut verified = self.beside(copy, move |sides| compare_in_pause(sides, found, changed))?;
+        verified.has_skipped |= self.has_unknown;
+        Ok(verified)
     }
 
     fn doubts_modules(&self) -> bool {
@@ -327,6 +323,31 @@ fn compare_all(sides: &mut [Side; 2], choice: Choice) -> Outcome<(Prepared, Foun
     let summary = compare::everything(sides, &options, &Operator::default(), &mut see)?;
     let excess = forgotten.map(|key| (summary.different + summary.unsettled, key));
     Ok((Prepared { compared: summary.keys, excess }, found))
+}
+
+/// Compares all keys of `found`. The changes of the keys in `changed` were applied exactly, so it compares
+/// only the small ones, and only until [`PAUSED_TIME`] has passed.
+fn compare_in_pause(sides: &mut [Side; 2], found: Found, mut changed: BTreeSet<Key>) -> Outcome<Verified> {
+    let began_at = Instant::now();
+    let Found { mut different, unproven } = found;
+    let mut compared = different.union(&unproven).count() as u64;
+    changed.retain(|key| !unproven.contains(key) && !different.contains(key));
+    // Nothing shows that these are right, so neither their size nor the time excuses them.
+    different.extend(differing(sides, &Vec::from_iter(unproven))?);
+    let mut has_skipped = false;
+    for keys in Vec::from_iter(changed).chunks(READ_TOGETHER) {
+        if began_at.elapsed() >= PAUSED_TIME {
+            has_skipped = true;
+            break;
+        }
+        let small = without_large(&mut sides[1], keys)?;
+        different.extend(differing(sides, &small)?);
+        compared += small.len() as u64;
+        has_skipped |= small.len() < keys.len();
+    }
+    // A key can expire between its two reads, so each one is read again.
+    let different = differing(sides, &Vec::from_iter(different))?;
+    Ok(Verified { compared, has_skipped, different, pass: None })
 }
 
 fn ended() -> Error {
