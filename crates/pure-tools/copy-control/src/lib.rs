@@ -9,14 +9,14 @@ mod control;
 mod counters;
 mod coverage;
 pub mod cutover;
+mod fault;
 mod judge;
 mod promotion;
-mod retries;
 
 pub use closing::{has_let_script_write, lets_scripts_write};
 pub use control::{Action, Admission, Control, Observation, Settings};
 pub use counters::{Counters, Finding, Heard};
 pub use coverage::{Coverage, Gap};
+pub use fault::Fault;
 pub use judge::{Held, JudgedPermit, Origin, Primary, Ruling, judge};
 pub use promotion::{Promotion, SourceSigns};
-pub use retries::{Fault, RETRY_LIMIT_MS, RETRY_PAUSE_MS, Retries};

@@ -3,9 +3,8 @@
 use crate::links::{Link, Links};
 use crate::topology::Topology;
 use shoal_client::{Address, Answer, Batch, Client, Deployment, Failure, Request, Servers, Trouble};
-use shoal_copy_control::{Fault, RETRY_LIMIT_MS, RETRY_PAUSE_MS, Retries};
 use shoal_protocol::SlotRanges;
-use shoal_routing::{Policy, SlotMap};
+use shoal_routing::{FailureSeries, PAUSE_MS, Policy, RETRY_LIMIT_MS, SlotMap};
 use shoal_source::election::Election;
 use shoal_source::probe::Status;
 use shoal_source::servers::Surveyor;
@@ -246,18 +245,17 @@ impl Side {
 
     /// Repeats work while it fails for a reason that can pass. Each repetition knows the present primaries.
     pub fn persist<T>(&mut self, mut work: impl FnMut(&mut Self) -> Outcome<T>) -> Outcome<T> {
-        let mut retries = Retries::default();
+        let mut failures = FailureSeries::default();
         let mut surveyed = Ok(());
         loop {
             let error = match surveyed.and_then(|()| work(self)) {
                 Ok(result) => return Ok(result),
                 Err(error) => error,
             };
-            let fault = if can_pass(&error) { Fault::Passing } else { Fault::Final };
-            if !retries.see_failure(time::uptime_ms(), fault, Some(RETRY_LIMIT_MS)) {
+            if !can_pass(&error) || !failures.see_failure(time::uptime_ms(), RETRY_LIMIT_MS) {
                 return Err(error);
             }
-            std::thread::sleep(Duration::from_millis(RETRY_PAUSE_MS));
+            std::thread::sleep(Duration::from_millis(PAUSE_MS));
             self.retries += 1;
             surveyed = self.survey();
         }

@@ -1,7 +1,8 @@
 //! Lines for the output of a copy, which runs for long.
 
-use shoal_copy_control::{Fault, Retries};
+use shoal_copy_control::Fault;
 use shoal_manager::Operator;
+use shoal_routing::FailureSeries;
 use shoal_source::time;
 use std::time::Duration;
 
@@ -11,10 +12,10 @@ const QUIET_MS: u64 = 1000;
 const CHANGE_MS: u64 = 5000;
 const REPETITION_MS: u64 = 60_000;
 
-/// Passes the failures of one kind of work to [`Retries`], and shows them without filling the output.
+/// Limits the failures of one kind of work in time, and shows them without filling the output.
 pub(super) struct Troubles {
     operator: Operator,
-    retries: Retries,
+    failures: FailureSeries,
     /// The last line, and its uptime.
     shown: Option<(String, u64)>,
 }
@@ -35,19 +36,20 @@ pub(super) fn seconds_text(duration_ms: u64) -> String {
 
 impl Troubles {
     pub fn new(operator: &Operator) -> Self {
-        Self { operator: operator.clone(), retries: Retries::default(), shown: None }
+        Self { operator: operator.clone(), failures: FailureSeries::default(), shown: None }
     }
 
     /// Returns whether the work must be repeated. `limit` is the time for which a passing fault may last.
     pub fn see(&mut self, text: &str, fault: Fault, limit: Option<Duration>) -> bool {
         let now_ms = time::uptime_ms();
-        if !self.retries.see_failure(now_ms, fault, limit.map(time::duration_ms)) {
+        let Some(limit_ms) = fault.retry_limit_ms(limit.map(time::duration_ms)) else { return false };
+        if !self.failures.see_failure(now_ms, limit_ms) {
             return false;
         }
         let is_due = |(shown, shown_ms): &(String, u64)| {
             now_ms >= shown_ms + if shown == text { REPETITION_MS } else { CHANGE_MS }
         };
-        if self.retries.failing_ms(now_ms) >= QUIET_MS && self.shown.as_ref().is_none_or(is_due) {
+        if self.failures.failing_ms(now_ms) >= QUIET_MS && self.shown.as_ref().is_none_or(is_due) {
             warn(&self.operator, &format!("{}. Trying again.", text.trim_end_matches('.')));
             self.shown = Some((text.to_owned(), now_ms));
         }
@@ -56,9 +58,9 @@ impl Troubles {
 
     pub fn end(&mut self) {
         if self.shown.take().is_some() {
-            let seconds = self.retries.failing_ms(time::uptime_ms()) / 1000;
+            let seconds = self.failures.failing_ms(time::uptime_ms()) / 1000;
             tell(&self.operator, &format!("The copy continues after {seconds} seconds."));
         }
-        self.retries.see_success();
+        self.failures.see_success();
     }
 }

@@ -6,16 +6,17 @@ use super::notices::{Troubles, warn};
 use super::plan::key_count;
 use super::position::{Defect, Position, Progress};
 use crate::side::Side;
-use shoal_copy_control::{Fault, RETRY_LIMIT_MS, RETRY_PAUSE_MS};
+use shoal_copy_control::Fault;
 use shoal_formats::destination::{CopyRecord, CopyState};
 use shoal_manager::Operator;
 use shoal_protocol::SlotRanges;
 use shoal_protocol::error_code::names_dump_version;
+use shoal_routing::{PAUSE_MS, RETRY_LIMIT_MS};
 use shoal_source::time::uptime_ms;
 use shoal_source::{Error, ErrorKind, Outcome};
 use std::time::Duration;
 
-pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(RETRY_PAUSE_MS);
+pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(PAUSE_MS);
 pub(super) const RETRY_TIME: Duration = Duration::from_millis(RETRY_LIMIT_MS);
 
 pub(super) struct Writer {
