@@ -132,6 +132,6 @@ pub(crate) fn use_certificates(common: &Directives) -> Outcome {
 /// Makes the TCP connections of this program use TLS.
 pub(crate) fn use_tls(client: Option<Identity>, trust: Trust) -> Outcome {
     let tls = Tls::load(&Settings { client, trust, ..Settings::default() });
-    shoal_client::use_tls(Arc::new(tls.map_err(|text| error!(File, "{text}"))?), None);
+    shoal_client::use_tls(Arc::new(tls.map_err(|text| error!("{text}"))?), None);
     Ok(())
 }

@@ -214,9 +214,9 @@ fn start(settings: &Settings) -> Outcome<i32> {
         command.args(["--daemonize", "yes"]).args(&settings.additional_options);
         let status = command
             .status()
-            .map_err(|error| error!(Process, "{} cannot be started: {error}", program.path.display()))?;
+            .map_err(|error| error!("{} cannot be started: {error}", program.path.display()))?;
         if !status.success() {
-            fail!(Process, "node {port} did not start: look at {port}.log.");
+            fail!("node {port} did not start: look at {port}.log.");
         }
     }
     wait(settings, "do not answer: look at their logs", |port| settings.text(port, &["PING"]).is_ok())
@@ -233,7 +233,7 @@ fn wait(settings: &Settings, complaint: &str, holds: impl Fn(u16) -> bool) -> Ou
         }
         let ports = Vec::from_iter(rest.iter().map(u16::to_string)).join(", ");
         if waiting.elapsed() > READY_TIMEOUT {
-            fail!(Cluster, "nodes {ports} {complaint}.");
+            fail!("nodes {ports} {complaint}.");
         }
         tell(&waiting, || format!("the nodes {ports}. They {complaint}."));
         std::thread::sleep(POLL_INTERVAL);
@@ -266,7 +266,7 @@ fn stop(settings: &Settings) -> Outcome<i32> {
         // A node that does not answer has already ended. A node that stops closes the connection.
         let stopped = settings.connect(port).and_then(|mut client| client.run(&["SHUTDOWN", "NOSAVE"]));
         if let Err(ClientError::Refused(error)) = stopped {
-            fail!(Process, "node {port} does not stop: {error}");
+            fail!("node {port} does not stop: {error}");
         }
     }
     wait(settings, "have not ended", |port| connect(port).is_err())
@@ -276,7 +276,7 @@ fn watch(settings: &Settings) -> Outcome<i32> {
     let first = settings.port + 1;
     loop {
         let nodes = settings.text(first, &["CLUSTER", "NODES"]);
-        let nodes = nodes.map_err(|error| error!(Cluster, "node {first}: {error}"))?;
+        let nodes = nodes.map_err(|error| error!("node {first}: {error}"))?;
         let lines: Vec<&str> = nodes.lines().take(WATCH_LINES).collect();
         say(&format!("\x1b[H\x1b[2J{}\n", lines.join("\n")));
         std::thread::sleep(WATCH_INTERVAL);
@@ -323,7 +323,7 @@ fn clean(settings: &Settings, takes_data: bool) -> Outcome<i32> {
             if let Err(error) = removed
                 && error.kind() != std::io::ErrorKind::NotFound
             {
-                fail!(File, "cannot delete {name}: {error}");
+                fail!("cannot delete {name}: {error}");
             }
         }
     }

@@ -37,7 +37,7 @@ impl Program {
     pub(crate) fn find(other: Option<&Path>) -> Outcome<Self> {
         let path = other.map_or_else(std::env::current_exe, |other| Ok(other.into()));
         Ok(Self {
-            path: path.map_err(|error| error!(Process, "cannot find this binary: {error}"))?,
+            path: path.map_err(|error| error!("cannot find this binary: {error}"))?,
             is_own: other.is_none(),
         })
     }

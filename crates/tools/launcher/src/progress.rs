@@ -8,7 +8,7 @@ use shoal_client::Waiting;
 use shoal_system::signals::Signals;
 use shoal_terminal::err;
 
-use crate::error::{Outcome, error, fail};
+use crate::error::{Error, Outcome, error};
 
 const STANDARD_OUTPUT: i32 = 1;
 /// The interval between two questions to nodes during a wait.
@@ -71,7 +71,7 @@ impl Interrupt {
                     wakes.set_nonblocking(false)?;
                     Ok(Self { signals, wakes, has_arrived: false })
                 });
-        installed.map_err(|error| error!(Process, "cannot take over the signals: {error}"))
+        installed.map_err(|error| error!("cannot take over the signals: {error}"))
     }
 
     /// Waits for this time or until a stop signal arrives. Returns whether a signal arrived.
@@ -116,7 +116,11 @@ impl Interrupt {
 
     /// Works like [`Self::wait`], but returns an error after a stop signal.
     pub(crate) fn pause(&mut self, time: Duration) -> Outcome {
-        if self.wait(time) { fail!(Interrupted, "interrupted.") } else { Ok(()) }
+        if self.wait(time) {
+            Err(Error { is_interrupted: true, text: "interrupted.".to_owned() })
+        } else {
+            Ok(())
+        }
     }
 }
 

@@ -40,9 +40,8 @@ pub(crate) fn is_marked(directory: &Path) -> bool {
 /// Enters a new directory, or one whose nodes begin at the first port of the options.
 pub(super) fn create(options: &UpOptions) -> Outcome<DataDirectory> {
     let shown = options.directory.display();
-    fs::create_dir_all(&options.directory).map_err(|error| {
-        error!(File, "cannot make {shown}: {error}. Choose another directory with --dir.")
-    })?;
+    fs::create_dir_all(&options.directory)
+        .map_err(|error| error!("cannot make {shown}: {error}. Choose another directory with --dir."))?;
     let directory = DataDirectory::enter(&options.directory)?;
     if !is_marked(directory.root()) {
         if directory.path(STATE_FILE).exists() || !ports(&directory).is_empty() {
@@ -53,7 +52,7 @@ pub(super) fn create(options: &UpOptions) -> Outcome<DataDirectory> {
     match saved_port() {
         Some(saved) if saved == settings::first_port(options) => Ok(directory),
         Some(saved) => fail!("the nodes in {shown} begin at port {saved}. Use --port {saved}."),
-        None => fail!(File, "{shown}/{MARK_FILE} cannot be read (another version?)."),
+        None => fail!("{shown}/{MARK_FILE} cannot be read (another version?)."),
     }
 }
 

@@ -69,7 +69,7 @@ fn receive_directives() -> Outcome<Vec<u8>> {
     let mut bytes = Vec::new();
     std::io::stdin().read_to_end(&mut bytes).or_fail("cannot receive the directives")?;
     if bytes.pop() != Some(END_MARK) {
-        fail!(Process, "the command ended before it had sent all directives.");
+        fail!("the command ended before it had sent all directives.");
     }
     Ok(bytes)
 }
@@ -83,7 +83,7 @@ fn supervise(options: &UpOptions, directives: Vec<u8>) -> Outcome<i32> {
 
 /// Starts this command again in the background, and waits until its nodes have started.
 fn detach(options: &UpOptions, directives: &[u8]) -> Outcome<i32> {
-    let failed = |error| error!(Process, "cannot start in the background: {error}");
+    let failed = |error| error!("cannot start in the background: {error}");
     let origin = std::env::current_dir().map_err(failed)?;
     let directory = machine::create(options)?;
     // Nodes of an earlier supervisor answer at once, so the report must not depend on the new process.
@@ -115,7 +115,7 @@ fn detach(options: &UpOptions, directives: &[u8]) -> Outcome<i32> {
     if has_started == Ok(false) {
         let output = std::fs::read_to_string(OUTPUT_FILE).unwrap_or_default();
         let reason = output.split_once("shoal up: ").map_or(output.as_str(), |(_, reason)| reason);
-        fail!(Process, "{}", reason.trim_end());
+        fail!("{}", reason.trim_end());
     }
     say(&settings::remarks(options, &machine::ports(&directory)));
     let report = if has_started.is_ok() {

@@ -203,7 +203,7 @@ fn read_confidential(file: &Path) -> Outcome<SecretText> {
     let bytes = read(file)?;
     let SecretText { secret, .. } = SecretText::read(&bytes);
     if secret.is_empty() {
-        fail!(File, "{} is empty.", file.display());
+        fail!("{} is empty.", file.display());
     }
     Ok(SecretText { undecoded: Some(bytes.trim_ascii().to_vec()).filter(|bytes| *bytes != secret), secret })
 }

@@ -93,7 +93,7 @@ pub(super) fn supervisor(directory: &DataDirectory) -> Outcome {
         home::holder(directory).is_none()
     };
     if wait_for("the end of `shoal up`", limit, has_ended).is_err() {
-        fail!(Process, "`shoal up` (pid {process}) does not end. Kill it, and repeat the command.");
+        fail!("`shoal up` (pid {process}) does not end. Kill it, and repeat the command.");
     }
     Ok(())
 }
@@ -121,5 +121,5 @@ pub(super) fn nodes(directory: &DataDirectory, supervisor: &mut Supervisor<'_>, 
     };
     let advice =
         left.iter().any(|node| node.refusal.is_some()).then(|| stopping::advice(&directory.option()));
-    fail!(Process, "{}", Vec::from_iter(left.iter().map(describe).chain(advice)).join("\n"))
+    fail!("{}", Vec::from_iter(left.iter().map(describe).chain(advice)).join("\n"))
 }

@@ -125,7 +125,7 @@ impl Watch<'_> {
             |(port, start): (&u16, &Start)| self.supervisor.child(*port).is_none() && !start.delay.is_zero();
         match last_failure {
             Some(log) if !self.has_worked && self.starts.iter().all(has_failed) => {
-                fail!(Process, "no node can start. {log}")
+                fail!("no node can start. {log}")
             }
             _ => Ok(()),
         }

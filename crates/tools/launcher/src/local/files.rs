@@ -25,7 +25,7 @@ pub(super) fn lock(directory: &DataDirectory) -> Outcome<Lock> {
         File::create(directory.path(LOCK_FILE))
     };
     let file = open().map_err(|error| {
-        error!(File, "cannot write to {directory}: {error}. Choose another directory with --dir.")
+        error!("cannot write to {directory}: {error}. Choose another directory with --dir.")
     })?;
     let is_free = || !matches!(file.try_lock(), Err(TryLockError::WouldBlock));
     if wait_for("the lock", LOCK_TIMEOUT, is_free).is_err() {

@@ -41,11 +41,10 @@ pub(super) fn form(plan: &Plan, interrupt: &mut Interrupt) -> Outcome {
         if attempts == FORM_ATTEMPTS_MAX {
             return Err(match error.kind {
                 shoal_manager::ErrorKind::Timeout => error!(
-                    Cluster,
                     "the nodes did not get to know each other: 127.0.0.1 must let through the ports {first} \
                      to {last}. Then run `shoal up --fresh`."
                 ),
-                _ => error!(Cluster, "the nodes do not form a cluster: {error}"),
+                _ => error!("the nodes do not form a cluster: {error}"),
             });
         }
         tell(&waiting, || {
@@ -100,7 +99,7 @@ pub(super) fn end_migrations(plan: &Plan) -> Outcome {
         let busy: Vec<u16> = plan.ports().filter(|port| is_migrating(*port)).collect();
         let Some(first) = busy.first() else { return Ok(()) };
         if waiting.elapsed() > CANCEL_TIMEOUT {
-            fail!(Cluster, "a slot migration of 127.0.0.1:{first} does not end");
+            fail!("a slot migration of 127.0.0.1:{first} does not end");
         }
         tell(&waiting, || {
             format!(
@@ -157,5 +156,5 @@ fn run(
         Ok(code) => format!("exit code {code}"),
         Err(error) => error.to_string(),
     };
-    fail!(Cluster, "`--cluster {name}` has failed (see {}): {}", log.display(), reason.trim_end_matches('.'))
+    fail!("`--cluster {name}` has failed (see {}): {}", log.display(), reason.trim_end_matches('.'))
 }

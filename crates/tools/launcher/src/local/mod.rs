@@ -37,7 +37,7 @@ use shoal_terminal::err;
 
 use crate::console;
 use crate::directory::DataDirectory;
-use crate::error::{Error, ErrorKind, Outcome, error, fail};
+use crate::error::{Error, Outcome, error, fail};
 use crate::options::{DirectoryOptions, UpOptions};
 use crate::progress::{Interrupt, Progress, say};
 use crate::report::Report;
@@ -198,8 +198,8 @@ fn bring_up(launch: &mut Launch<'_>, saved: Option<Plan>) -> Outcome<Started> {
     }
     if failures.is_empty() && plan.wanted_nodes.is_some() {
         match resize::finish(launch) {
-            Err(failure) if failure.kind == ErrorKind::Interrupted => return Err(failure),
-            Err(failure) => failures.push(error!(Cluster, "{failure}. The nodes continue to run.")),
+            Err(failure) if failure.is_interrupted => return Err(failure),
+            Err(failure) => failures.push(error!("{failure}. The nodes continue to run.")),
             Ok(()) => {}
         }
     }
@@ -214,7 +214,7 @@ fn bring_up(launch: &mut Launch<'_>, saved: Option<Plan>) -> Outcome<Started> {
         let directory = launch.directory;
         let text = format!("the cluster is not healthy: {problem}. The logs are {directory}/PORT/log.");
         if !is_formed {
-            fail!(Cluster, "{text}");
+            fail!("{text}");
         }
         remarks.push(format!("{text} The nodes continue to run."));
     }

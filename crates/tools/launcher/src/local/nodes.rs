@@ -187,9 +187,8 @@ impl<'a> Nodes<'a> {
         // A node that has rewritten its file has also saved the value of an earlier start.
         command.args(["--daemonize", if self.is_detached { "yes" } else { "no" }]);
         let started = self.supervisor.start(port, command);
-        started.map_err(|error| {
-            error!(Process, "cannot start {} as node {port}: {error}", self.program.path.display())
-        })
+        started
+            .map_err(|error| error!("cannot start {} as node {port}: {error}", self.program.path.display()))
     }
 
     /// Waits until every started node answers, or has failed. Returns the failures.
@@ -247,7 +246,6 @@ impl<'a> Nodes<'a> {
 
     fn start_failure(&self, port: u16, how: &str) -> Error {
         error!(
-            Process,
             "node 127.0.0.1:{port} {how}. The end of its log, {}:\n\n{}\n\nAfter you have removed the cause, run `shoal up{}` \
              again (`--fresh` if this was its first start).",
             self.directory.log_path(port).display(),

@@ -106,7 +106,7 @@ pub(super) fn finish(launch: &mut Launch<'_>) -> Outcome {
             Err(_) => attempts += 1,
         }
     }
-    fail!(Cluster, "the roles of the nodes keep changing")
+    fail!("the roles of the nodes keep changing")
 }
 
 /// Carries out the next step, and returns it.
@@ -151,7 +151,7 @@ fn settle(launch: &mut Launch<'_>) -> Outcome<Vec<Answer>> {
     forget_removed(launch)?;
     manager::end_migrations(&plan)?;
     if let (_, Some(problem)) = launch.wait_until_healthy()? {
-        fail!(Cluster, "the cluster is not healthy: {problem}");
+        fail!("the cluster is not healthy: {problem}");
     }
     let mut all = Vec::new();
     let have_agreed = || {
@@ -161,7 +161,7 @@ fn settle(launch: &mut Launch<'_>) -> Outcome<Vec<Answer>> {
     wait(launch, have_agreed, "the nodes do not agree about their members, roles and slots")?;
     if all.iter().any(|answer| answer.facts.reports_open_slots()) {
         manager::close_slots(launch.directory, &plan)?;
-        fail!(Cluster, "a slot is open");
+        fail!("a slot is open");
     }
     Ok(all)
 }
@@ -187,7 +187,7 @@ fn save_snapshot(port: u16, interrupt: &mut Interrupt) -> Outcome {
         info_field(&info, "rdb_bgsave_in_progress") != Some("1")
     })?;
     if !has_ended || info_field(&info, "rdb_last_bgsave_status") != Some("ok") {
-        fail!(Cluster, "127.0.0.1:{port} cannot write a snapshot");
+        fail!("127.0.0.1:{port} cannot write a snapshot");
     }
     Ok(())
 }
@@ -196,7 +196,7 @@ fn save_snapshot(port: u16, interrupt: &mut Interrupt) -> Outcome {
 fn remove(launch: &mut Launch<'_>, port: u16) -> Outcome {
     launch.show(&format!("Removing 127.0.0.1:{port}"));
     if !launch.nodes.supervisor.stop(&[port], false).is_empty() {
-        fail!(Process, "node 127.0.0.1:{port} does not stop");
+        fail!("node 127.0.0.1:{port} does not stop");
     }
     // A failover may have promoted the node just before it stopped.
     let rest = Plan { nodes: launch.plan.nodes - 1, ..launch.plan };
@@ -205,7 +205,7 @@ fn remove(launch: &mut Launch<'_>, port: u16) -> Outcome {
     if all.len() < usize::from(rest.nodes)
         || known.any(|node| node.port == i64::from(port) && !node.slots.is_empty())
     {
-        fail!(Cluster, "the cluster has changed while 127.0.0.1:{port} stopped");
+        fail!("the cluster has changed while 127.0.0.1:{port} stopped");
     }
     launch.save(rest)?;
     forget_removed(launch)
@@ -232,11 +232,7 @@ fn wait(launch: &mut Launch<'_>, is_done: impl FnMut() -> bool, complaint: &str)
     let subject = format!(
         "a step of the change. So far, {complaint}. A node may be busy, or may not reach the others."
     );
-    if launch.interrupt.wait_until(&subject, STEP_TIMEOUT, is_done)? {
-        Ok(())
-    } else {
-        fail!(Cluster, "{complaint}")
-    }
+    if launch.interrupt.wait_until(&subject, STEP_TIMEOUT, is_done)? { Ok(()) } else { fail!("{complaint}") }
 }
 
 /// Whether each node knows exactly these nodes, with the roles and slots that they report themselves.
@@ -257,5 +253,5 @@ fn order(port: u16, words: &[&str]) -> Outcome<String> {
 }
 
 fn refused(port: u16, command: &str, error: &ClientError) -> Error {
-    error!(Cluster, "node 127.0.0.1:{port} refuses `{command}`: {error}")
+    error!("node 127.0.0.1:{port} refuses `{command}`: {error}")
 }

@@ -29,14 +29,13 @@ pub(super) fn load(directory: &DataDirectory) -> Outcome<Option<State>> {
     match fs::read_to_string(directory.path(STATE_FILE)) {
         Ok(text) => decode(&text).map(Some).ok_or_else(|| {
             error!(
-                File,
                 "{directory}/{STATE_FILE} cannot be read (another version?). Run `shoal up --fresh{}` to erase the \
                  cluster, or choose another directory with --dir.",
                 directory.option()
             )
         }),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(error) => fail!(File, "cannot read {directory}/{STATE_FILE}: {error}"),
+        Err(error) => fail!("cannot read {directory}/{STATE_FILE}: {error}"),
     }
 }
 

@@ -62,8 +62,8 @@ pub(super) fn next(plan: &Plan, members: &[Answer], is_balanced: bool) -> Outcom
         Next::Step(HealingStep::Replicate { replica, primary }, _) => detach(&present, &[primary])
             .unwrap_or(replicate(follower(&replica.id).unwrap_or(replica), primary)),
         Next::Step(HealingStep::MoveSlots { .. }, _) => balance(&present, &owners),
-        Next::Step(step, _) => fail!(Cluster, "`shoal up` cannot take this step: {step}"),
-        Next::Wait(obstacle) => fail!(Cluster, "{}", obstacle.to_string().trim_end_matches('.')),
+        Next::Step(step, _) => fail!("`shoal up` cannot take this step: {step}"),
+        Next::Wait(obstacle) => fail!("{}", obstacle.to_string().trim_end_matches('.')),
         Next::Reached if !is_balanced => balance(&present, &owners),
         Next::Reached => {
             let Some(last) = leaving.max_by_key(|member| member.port) else { return Ok(None) };
