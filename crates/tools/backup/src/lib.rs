@@ -17,6 +17,7 @@
 //! | `shortfalls`, `lost_keys` | the data that later timelines may lack, and the number of affected keys |
 //! | `archive`, `batches`, `audit` | the objects of a storage location, and a check that none is missing |
 //! | `catalog`, `object` | the stored format |
+//! | `local_keys` | the settings of keys in the memory of a tool, which `shoal copy` uses too |
 //! | `storage`, `source` | directories and S3; the source that each timeline belongs to |
 //!
 //! `shoal-source` finds and reads the primaries, and has the errors. Messages go to the operator of
@@ -34,6 +35,7 @@ mod fuzzing;
 mod importers;
 pub mod inspect;
 mod labels;
+pub mod local_keys;
 mod losses;
 mod lost_keys;
 mod object;

@@ -2,6 +2,7 @@
 //! Equal keys give equal results, whatever their order and encoding.
 
 use super::copy;
+use crate::local_keys;
 use shoal_formats::rdb::{RdbCopier, RdbWriter};
 use shoal_manager::Operator;
 use shoal_protocol::SlotRanges;
@@ -12,7 +13,7 @@ use shoal_store::data_digest::content_digest;
 use shoal_store::digest::Digest;
 use shoal_store::snapshot::{BuildOptions, LoadOptions, Loader};
 use shoal_store::table::Item as _;
-use shoal_store::{Entry, Hasher, Keyspace, Layout, StoreOptions, Text, Value};
+use shoal_store::{Entry, Hasher, Keyspace, Layout, Text, Value};
 use std::path::Path;
 
 /// The first bytes of a HyperLogLog.
@@ -73,7 +74,7 @@ impl Census {
     ) -> Outcome {
         let version = head::read(path)?.version;
         let hasher = Hasher::new(self.now_ms, wanted);
-        let options = StoreOptions { max_string_bytes: u32::MAX as usize, ..shoal_commands::store_options() };
+        let options = local_keys::options();
         let now = Now::new(Monotonic(0), 0);
         let mut loader = Loader::new(LoadOptions {
             drop_expired: false,

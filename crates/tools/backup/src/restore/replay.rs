@@ -4,6 +4,7 @@ use super::commands;
 use super::copy;
 use super::download::LocalTimeline;
 use super::first_pass::UsedKeys;
+use crate::local_keys;
 use shoal_formats::function_payload;
 use shoal_formats::rdb::{Author, RdbCopier, RdbWriter, VERSION, VERSION_OF_REDIS_7_0};
 use shoal_manager::Operator;
@@ -22,11 +23,10 @@ use shoal_source::{Error, ErrorKind, Outcome};
 use shoal_spanning::{Ledger, Record, SpanId};
 use shoal_state_machine::{Monotonic, Now, Rng};
 use shoal_store::snapshot::{BuildOptions, LoadOptions, Loader, Snapshot, SnapshotOptions};
-use shoal_store::{Access, Effects, Hasher, KeyContext, Keyspace, Layout, StoreOptions};
+use shoal_store::{Access, Effects, KeyContext, Keyspace, Layout, StoreOptions};
 use shoal_stream::{StreamEvent, command_of};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
-use std::hash::{BuildHasher as _, RandomState};
 use std::io::Write as _;
 use std::path::Path;
 
@@ -80,15 +80,10 @@ impl Replay {
         used: &UsedKeys,
         time_ms: u64,
     ) -> Outcome<Self> {
-        let random = |number: u8| RandomState::new().hash_one(number);
-        let hasher = Hasher::new(random(0), random(1));
+        let hasher = local_keys::random_hasher();
         let now = Now::new(Monotonic(0), time_ms.saturating_mul(1000));
         let rdb_version = head.version.max(VERSION);
-        let options = StoreOptions {
-            rdb_version,
-            max_string_bytes: u32::MAX as usize,
-            ..shoal_commands::store_options()
-        };
+        let options = StoreOptions { rdb_version, ..local_keys::options() };
         let mut keys = Keyspace::new(used.databases, Layout::Single, hasher);
         if !used.is_empty() {
             let mut loader = Loader::new(LoadOptions {
@@ -114,7 +109,7 @@ impl Replay {
             author: head.author,
             keys,
             options,
-            rng: Rng::new(random(2)),
+            rng: Rng::new(local_keys::random_seed()),
             effects: Effects::default(),
             reply: OutputBuffer::new(),
             now,

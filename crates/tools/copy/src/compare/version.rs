@@ -4,12 +4,12 @@ use super::Difference;
 use super::streams::StreamState;
 use crate::questions::Dump;
 use crate::rules::is_series;
+use shoal_backup::local_keys;
 use shoal_formats::dump_payload;
 use shoal_store::data_digest::{content_digest, details_digest};
 use shoal_store::digest::Digest;
 use shoal_store::snapshot::{BuildOptions, read_value};
-use shoal_store::{Entry, Hasher, StoreOptions, Value};
-use std::hash::{BuildHasher as _, RandomState};
+use shoal_store::{Entry, Value};
 
 /// The version and the checksum at the end of each payload. They depend on the server.
 const FOOTER_BYTES: usize = 10;
@@ -73,9 +73,7 @@ pub(super) fn difference(
 
 impl Versions {
     pub fn new(now_ms: u64) -> Self {
-        let random = |number: u8| RandomState::new().hash_one(number);
-        let options = StoreOptions { max_string_bytes: u32::MAX as usize, ..shoal_commands::store_options() };
-        Self { options: BuildOptions::new(&options, Hasher::new(random(0), random(1))), now_ms }
+        Self { options: BuildOptions::new(&local_keys::options(), local_keys::random_hasher()), now_ms }
     }
 
     pub fn of(&self, dump: &Dump<'_>) -> Version {

@@ -1,6 +1,7 @@
 //! Keys in the memory of the copy. The plans of commands across slots compute their results on them, and
 //! series get their rules there.
 
+use shoal_backup::local_keys;
 use shoal_formats::rdb::VALKEY_VERSION_MIN;
 use shoal_protocol::{Arguments, Command, OutputBuffer, Reply, errors, keys};
 use shoal_source::time::now_ms;
@@ -8,9 +9,8 @@ use shoal_spanning::SlotCommand;
 use shoal_spanning::plans::{Scratch, Scratched};
 use shoal_state_machine::{Monotonic, Now, Rng};
 use shoal_store::context::EventClass;
-use shoal_store::{Access, Effects, Hasher, KeyContext, Keyspace, Layout, StoreOptions};
+use shoal_store::{Access, Effects, KeyContext, Keyspace, Layout, StoreOptions};
 use shoal_stream::command_of;
-use std::hash::{BuildHasher as _, RandomState};
 
 /// The maximum number of databases that a command can name.
 const DATABASES_MAX: usize = 1 << 16;
@@ -42,9 +42,8 @@ impl Scratch for EmptyKeys {
     }
 
     fn run(&mut self, step: &SlotCommand) -> Scratched {
-        let random = |number: u8| RandomState::new().hash_one(number);
         let keys = self.keys.get_or_insert_with(|| {
-            Keyspace::new(self.databases, Layout::Single, Hasher::new(random(0), random(1)))
+            Keyspace::new(self.databases, Layout::Single, local_keys::random_hasher())
         });
         let request = step.words.request();
         let mut output = OutputBuffer::new();
@@ -63,12 +62,8 @@ impl Scratch for EmptyKeys {
                 reply: &mut reply,
                 effects: (&mut effects).into(),
                 access: Access { from_primary: true, deny_blocking: true, ..Access::default() },
-                options: &StoreOptions {
-                    rdb_version: VALKEY_VERSION_MIN,
-                    max_string_bytes: u32::MAX as usize,
-                    ..shoal_commands::store_options()
-                },
-                rng: &mut Rng::new(random(2)),
+                options: &StoreOptions { rdb_version: VALKEY_VERSION_MIN, ..local_keys::options() },
+                rng: &mut Rng::new(local_keys::random_seed()),
             };
             handler(&mut context, Arguments::of(command, request))
         });

@@ -14,15 +14,15 @@ pub use shoal_loss::{Conflicts, Fate, Tally};
 use crate::side::{Shard, Side};
 use crate::topology::Topology;
 use servers::{Facts, ListedAt, Receivers};
+use shoal_backup::local_keys;
 use shoal_backup::recover::BackupLosses;
 use shoal_backup::{Storage, StorageOptions};
 use shoal_loss::{KeyListHead, Options, Progress, Recovery, head_at_node, recover_from_node};
 use shoal_manager::Operator;
 use shoal_protocol::loss::{LastCopy, Loss, LossId};
 use shoal_source::{ErrorKind, Outcome, fail};
-use shoal_store::{Hasher, StoreOptions};
+use shoal_store::StoreOptions;
 use std::cmp::Reverse;
-use std::hash::{BuildHasher as _, RandomState};
 
 pub struct RecoverOptions {
     /// The servers whose lists are read. They also get the keys, unless `into` names others.
@@ -342,18 +342,13 @@ impl Run<'_> {
 
 impl RecoverOptions {
     fn for_keys(&self, progress: Progress, facts: &Facts) -> Options {
-        let random = |number: u8| RandomState::new().hash_one(number);
         Options {
             is_dry_run: self.is_dry_run,
             progress,
             conflicts: self.conflicts,
             patterns: self.patterns.clone(),
-            store: StoreOptions {
-                max_string_bytes: u32::MAX as usize,
-                rdb_version: facts.rdb_version,
-                ..shoal_commands::store_options()
-            },
-            hasher: Hasher::new(random(0), random(1)),
+            store: StoreOptions { rdb_version: facts.rdb_version, ..local_keys::options() },
+            hasher: local_keys::random_hasher(),
             now_ms: facts.now_ms,
         }
     }
