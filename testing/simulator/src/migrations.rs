@@ -714,7 +714,7 @@ impl World {
             self.restrict_to_new_replica(&view, primary, &keys);
         }
         self.notify_revoked(&view, revoked);
-        reclaimed.iter().for_each(|slots| self.checkers.on_reclaimed(node, slots));
+        reclaimed.iter().for_each(|slots| self.checkers.deposed.on_reclaimed(node, slots));
         self.notify_checkers(node, &view, is_first && is_primary, followed.filter(|_| is_primary));
         let Some(model) = self.model_mut(node) else { return Ok(()) };
         let inputs = model.migrations.view_for_exports(&view, is_primary);

@@ -24,7 +24,7 @@ impl World {
             // The node was down and does not know which slots other nodes have taken.
             let own = (0..16384).filter(|&slot| view.owns(slot));
             let taken: SlotSet = own.filter(|&slot| self.has_newer_owner(node, view, slot)).collect();
-            self.checkers.on_unheard(node, &taken);
+            self.checkers.one_server.on_unheard(node, &taken);
         }
         if let Some(replaced) = replaced {
             // The replaced node may report another shard. A nodes.conf of Redis 7.0 contains no shard ID. A node that starts
@@ -41,7 +41,7 @@ impl World {
         for Revoked { slots, target, epoch_max } in revoked {
             let own: SlotSet = slots.iter().filter(|&slot| view.owns(slot)).collect();
             if let Some(&target) = self.ids.get(&target).filter(|_| !own.is_empty()) {
-                self.checkers.on_revoked(target, own, epoch_max);
+                self.checkers.one_server.on_revoked(target, own, epoch_max);
             }
         }
     }

@@ -326,7 +326,7 @@ impl World {
         self.forced.remove(&index);
         node.disk.crash(&mut self.rng);
         self.counts.crashes += 1;
-        self.checkers.on_crash(index);
+        self.checkers.deposed.on_crash(index);
         self.break_links_of(index);
         self.record(|| format!("n{index} crashes"));
         for peer in self.network.close_all(index) {
@@ -418,7 +418,7 @@ impl World {
         let parted =
             text.strip_prefix("WARNING: configEpoch collision").and_then(|rest| rest.rsplit(' ').next());
         if let Some(epoch) = parted.and_then(|epoch| epoch.parse().ok()) {
-            self.checkers.on_collision(epoch);
+            self.checkers.one_owner.on_collision(epoch);
         }
         self.record_force(index, text);
         self.record(|| format!("n{index} # {text}"));
@@ -621,10 +621,10 @@ impl World {
                 let outage_us = self.now_us - std::mem::replace(last_us, self.now_us);
                 self.counts.longest_outage_us = self.counts.longest_outage_us.max(outage_us);
             }
-            self.checkers.on_acknowledged(index, slot, &view)?;
+            self.checkers.deposed.on_acknowledged(index, slot, &view)?;
         }
         // In runs without migrations, the checker does not learn about elections. So it cannot check them.
-        if self.is_moving() { self.checkers.on_served(slot, &servers) } else { Ok(()) }
+        if self.is_moving() { self.checkers.one_server.on_served(slot, &servers) } else { Ok(()) }
     }
 
     fn partition(&mut self, fault: &Fault, begins: bool) {

@@ -44,6 +44,7 @@ impl Deposed {
         Ok(())
     }
 
+    /// The executor of a node acknowledges a write.
     pub(crate) fn on_acknowledged(
         &mut self,
         node: usize,

@@ -18,6 +18,7 @@ pub(crate) struct OneOwner {
 }
 
 impl OneOwner {
+    /// A node has taken this epoch, because another primary had the same epoch as the node.
     pub(crate) fn on_collision(&mut self, epoch: u64) {
         self.collisions.insert(epoch);
     }
