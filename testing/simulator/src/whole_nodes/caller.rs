@@ -45,6 +45,13 @@ impl Caller {
         }
     }
 
+    /// Sends one request whose words can have spaces.
+    pub fn send_words(&mut self, network: &mut Network, node: usize, words: &[impl AsRef<[u8]>]) {
+        let mut bytes = Vec::new();
+        encode_request(words, &mut bytes);
+        self.send_bytes(network, node, bytes);
+    }
+
     /// Sends one request for each line on an open connection. Spaces separate the words.
     pub fn send(&mut self, network: &mut Network, node: usize, lines: &str) {
         let mut bytes = Vec::new();

@@ -70,8 +70,8 @@ impl ExpiringKeys {
                 "MULTI\nSET {} 1 PXAT {expires_unix_ms}\nSET {} 1 PX {life_ms}\nPEXPIREAT {} {}\nEXEC",
                 short.name, lasting.name, lasting.name, lasting.expires_unix_ms
             );
-            let node = layout.primary(layout.owners[&slot]);
-            operator.insist(cluster, |operator, cluster| operator.order(cluster, node, &lines))?;
+            let node = layout.owner(slot);
+            operator.order_until_done(cluster, node, &lines)?;
             self.keys.extend([short, lasting]);
         }
         layout.shards.iter().try_for_each(|nodes| {
@@ -88,10 +88,10 @@ impl ExpiringKeys {
     ) -> Result<(), String> {
         operator.database = 0;
         for key in &self.keys {
-            let node = layout.primary(layout.owners[&key.slot]);
+            let node = layout.owner(key.slot);
             let asked_unix_ms = unix_ms(cluster);
             let line = format!("PEXPIRETIME {}", key.name);
-            let reply = operator.insist(cluster, |operator, cluster| operator.order(cluster, node, &line))?;
+            let reply = operator.order_until_done(cluster, node, &line)?;
             let has_wrong_clocks = !cluster.network.clock_offsets_us.is_empty();
             let is_clock_wrong = !key.is_lasting && has_wrong_clocks;
             let may_be_missing = unix_ms(cluster) >= key.expires_unix_ms
@@ -118,7 +118,7 @@ impl ExpiringKeys {
             }
             if !key.is_lasting && (is_clock_wrong || reply != Value::Integer(MISSING)) {
                 let line = format!("DEL {}", key.name);
-                operator.insist(cluster, |operator, cluster| operator.order(cluster, node, &line))?;
+                operator.order_until_done(cluster, node, &line)?;
             }
         }
         Ok(())

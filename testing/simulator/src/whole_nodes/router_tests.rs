@@ -1,7 +1,6 @@
 //! Runs the router of the tools against real nodes, through a moving slot, a failover and the loss of a shard.
 
 use super::caller::Caller;
-use super::clients::Clients;
 use super::cluster::Cluster;
 use super::journal::Journal;
 use super::network::Actor;
@@ -92,9 +91,8 @@ impl Counter {
         caller.open(&mut cluster.network, node);
         caller.send(&mut cluster.network, node, lines);
         let deadline_us = cluster.network.now_us() + REPLY_TIMEOUT_US;
-        let mut receive = |cluster: &mut Cluster| caller.receive(&mut cluster.network, node).transpose();
         let reply =
-            lines.lines().map(|_| cluster.run_until(deadline_us, &mut receive)?.ok()).last().flatten();
+            lines.lines().map(|_| cluster.await_reply(caller, node, deadline_us)?.ok()).last().flatten();
         if reply.is_none() {
             caller.close(&mut cluster.network, node);
         }
@@ -129,8 +127,7 @@ fn the_router_follows_a_moving_slot_and_a_failover_and_counts_nothing_twice() {
         settings.durability = Durability::Replicated;
         settings.replicas = 2;
         let mut operator = Operator::new(settings.shards);
-        let clients = Clients::new(&settings);
-        let mut cluster = Cluster::new(settings, clients, Journal::new(false), Rng::new(seed));
+        let mut cluster = Cluster::new(settings, Journal::new(false), Rng::new(seed));
         let (layout, _) = operator.settle(&mut cluster).unwrap();
         let router = Router::new(POLICY, SlotMap::default());
         let caller = Caller::new(Actor::Operator);

@@ -1,13 +1,13 @@
 //! Runs the episodes of a plan, and checks the data at the end.
 
 use super::ballast::{Ballast, check_evictions};
-use super::clients::{Clients, TIMEOUT_US};
+use super::clients::TIMEOUT_US;
 use super::clocks::ClockJump;
 use super::cluster::Cluster;
 use super::expiry::ExpiringKeys;
 use super::history::{Outcome, Promise, Write};
 use super::journal::Journal;
-use super::keys::{Key, numbers_in};
+use super::keys::Key;
 use super::operator::{Layout, Operator};
 use super::ordering::Rounds;
 use super::plan::{Durability, Episode, Fault, Plan, Step, Storage, Topology};
@@ -54,8 +54,8 @@ struct Move {
 impl World {
     pub fn new(seed: u64, plan: Plan, keeps_log: bool) -> Self {
         let settings = plan.settings.clone();
-        let (clients, operator) = (Clients::new(&settings), Operator::new(settings.shards));
-        let cluster = Cluster::new(settings, clients, Journal::new(keeps_log), Rng::new(seed));
+        let operator = Operator::new(settings.shards);
+        let cluster = Cluster::new(settings, Journal::new(keeps_log), Rng::new(seed));
         Self {
             seed,
             plan,
@@ -77,11 +77,8 @@ impl World {
         let result = self.run_episodes();
         // An eviction explains all later failures.
         let result = check_evictions(&mut self.operator, &mut self.cluster).and(result);
-        let (journal, now_us) = (&mut self.cluster.journal, self.cluster.network.now_us());
-        journal.count("virtual ms", now_us / 1000);
-        journal.count("lost writes", self.lost.len() as u64);
-        let result = journal.check().and(result);
-        journal.take_report().conclude(self.seed, now_us, result)
+        self.cluster.journal.count("lost writes", self.lost.len() as u64);
+        self.cluster.conclude(self.seed, result)
     }
 
     fn run_episodes(&mut self) -> Result<(), String> {
@@ -128,9 +125,7 @@ impl World {
                 let mut found = 0;
                 for database in 0..self.plan.settings.databases() {
                     operator.database = database;
-                    let reply = operator.insist(&mut self.cluster, |operator, cluster| {
-                        operator.order(cluster, node, &line)
-                    })?;
+                    let reply = operator.order_until_done(&mut self.cluster, node, &line)?;
                     found += reply.as_integer().ok_or_else(|| format!("n{node} {line}: {reply:?}"))?;
                 }
                 if found != count as i64 {
@@ -146,7 +141,7 @@ impl World {
         let Self { cluster, operator, .. } = self;
         let (layout, _) = operator.settle(cluster)?;
         for key in Key::all(layout.shards.len()).into_iter().step_by(2) {
-            let node = layout.primary(layout.owners[&key.slot]);
+            let node = layout.owner(key.slot);
             let number = cluster.clients.history.begin_write(key, cluster.network.now_us());
             operator.database = key.database(cluster.settings.databases());
             operator.order(cluster, node, &key.write(number))?;
@@ -326,10 +321,7 @@ impl World {
         let mut counts = vec![0; self.layout.shards.len()];
         for key in Key::all(counts.len()) {
             let shard = self.layout.owners[&key.slot];
-            self.operator.database = key.database(self.plan.settings.databases());
-            let reply =
-                self.operator.order(&mut self.cluster, self.layout.primary(shard), &key.read_all())?;
-            let numbers = numbers_in(&reply).ok_or_else(|| format!("{key} holds {reply:?}"))?;
+            let numbers = self.operator.read_writes(&mut self.cluster, self.layout.primary(shard), key)?;
             counts[shard] += usize::from(!numbers.is_empty());
             let lost = self.cluster.clients.history.check(key, &numbers, self.plan.promise);
             self.lost.extend(lost.map_err(|text| format!("{key}: {text}"))?);

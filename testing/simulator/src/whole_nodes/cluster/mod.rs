@@ -7,7 +7,7 @@ mod names;
 mod samples;
 
 use super::bus::{Bus, Outside};
-use super::caller::Caller;
+use super::caller::{Broken, Caller};
 use super::clients::Clients;
 use super::executor::{Executor, TURN_US};
 use super::files::{CONFIGURATION_FILE, Files};
@@ -21,12 +21,14 @@ use crate::addresses::address;
 use crate::circumstances::Circumstance;
 use crate::link::Quality;
 use crate::queue::Queue;
+use crate::report::{Failure, Report};
 use crate::scenario::{Scenario, ready_configurations};
 use crate::world::PORT;
 
 pub(super) use holdings::{Deletion, Holdings};
 use names::Names;
 use shoal_cluster::{ClusterMachine, ClusterView};
+use shoal_protocol::value::Value;
 use shoal_sentinel::{Sentinel, State};
 use shoal_state_machine::Rng;
 use std::collections::{BTreeMap, BTreeSet};
@@ -117,13 +119,13 @@ enum Event {
 }
 
 impl Cluster {
-    pub fn without_nodes(settings: Settings, clients: Clients, mut journal: Journal, rng: Rng) -> Self {
+    pub fn without_nodes(settings: Settings, mut journal: Journal, rng: Rng) -> Self {
         settings.circumstances().for_each(|feature| journal.record_feature(feature));
         Self {
             network: Network::new(rng),
             names: Names::default(),
             journal,
-            clients,
+            clients: Clients::new(&settings),
             settings,
             tool: None,
             holdings: None,
@@ -138,7 +140,7 @@ impl Cluster {
     }
 
     /// Creates a cluster whose nodes know each other, and start at once.
-    pub fn new(settings: Settings, clients: Clients, journal: Journal, mut rng: Rng) -> Self {
+    pub fn new(settings: Settings, journal: Journal, mut rng: Rng) -> Self {
         let mut members: Vec<Member> = (0..settings.sentinels().end).map(|_| Member::default()).collect();
         if settings.topology == Topology::Cluster {
             let saved = ready_configurations(&Scenario::calm(settings.shards, settings.replicas), &mut rng);
@@ -149,7 +151,7 @@ impl Cluster {
             }
         }
         let first = (0..settings.nodes()).chain(settings.sentinels());
-        let mut cluster = Self { members, ..Self::without_nodes(settings, clients, journal, rng) };
+        let mut cluster = Self { members, ..Self::without_nodes(settings, journal, rng) };
         if cluster.settings.has_slow_replicas {
             let end = cluster.settings.nodes();
             cluster.network.slow_nodes.extend(end - cluster.settings.shards..end);
@@ -268,6 +270,24 @@ impl Cluster {
                 Actor::Operator => {}
             }
         }
+    }
+
+    /// Runs all actors until the next reply of a node has arrived. Returns `None` at the deadline.
+    pub fn await_reply(
+        &mut self,
+        caller: &mut Caller,
+        node: usize,
+        deadline_us: u64,
+    ) -> Option<Result<Value, Broken>> {
+        self.run_until(deadline_us, |cluster| caller.receive(&mut cluster.network, node).transpose())
+    }
+
+    /// Ends a run. A failure in the journal precedes that of `result`.
+    pub fn conclude(&mut self, seed: u64, result: Result<(), String>) -> Result<Report, Failure> {
+        let now_us = self.network.now_us();
+        self.journal.count("virtual ms", now_us / 1000);
+        let result = self.journal.check().and(result);
+        self.journal.take_report().conclude(seed, now_us, result)
     }
 
     /// Lets time pass.

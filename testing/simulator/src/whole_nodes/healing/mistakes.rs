@@ -252,8 +252,6 @@ impl Scene<'_> {
 
     fn order_all(&mut self, nodes: &[usize], line: &str) -> Result<(), String> {
         let Self { cluster, operator, .. } = self;
-        nodes.iter().try_for_each(|&node| {
-            operator.insist(cluster, |operator, cluster| operator.order(cluster, node, line)).map(drop)
-        })
+        nodes.iter().try_for_each(|&node| operator.order_until_done(cluster, node, line).map(drop))
     }
 }

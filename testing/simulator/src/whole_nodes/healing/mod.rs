@@ -18,12 +18,12 @@ mod plan;
 mod workloads;
 
 use super::ballast::check_evictions;
-use super::clients::{Clients, TIMEOUT_US};
+use super::clients::TIMEOUT_US;
 use super::clocks::ClockJump;
 use super::cluster::Cluster;
 use super::history::Promise;
 use super::journal::Journal;
-use super::keys::{Key, numbers_in};
+use super::keys::Key;
 use super::operator::Operator;
 use super::plan::Fault;
 use super::tellers::Load;
@@ -67,11 +67,10 @@ struct World {
 /// Runs one seed on the calling thread.
 pub(crate) fn run(seed: u64, promise: Promise, keeps_log: bool) -> Result<Report, Failure> {
     let plan = Plan::random(seed, promise);
-    let clients = Clients::new(&plan.settings);
     let mut journal = Journal::of_healing(keeps_log);
     journal.record_feature(Circumstance::Healing);
     let mut world = World {
-        cluster: Cluster::without_nodes(plan.settings.clone(), clients, journal, Rng::new(seed)),
+        cluster: Cluster::without_nodes(plan.settings.clone(), journal, Rng::new(seed)),
         operator: Operator::new(plan.settings.shards),
         fleet: Fleet::new(&plan),
         workloads: Workloads::default(),
@@ -89,11 +88,7 @@ pub(crate) fn run(seed: u64, promise: Promise, keeps_log: bool) -> Result<Report
     if result.is_err() && keeps_log {
         world.record_states();
     }
-    let now_us = world.cluster.network.now_us();
-    let journal = &mut world.cluster.journal;
-    journal.count("virtual ms", now_us / 1000);
-    let result = journal.check().and(result);
-    journal.take_report().conclude(seed, now_us, result)
+    world.cluster.conclude(seed, result)
 }
 
 impl World {
@@ -263,7 +258,7 @@ impl World {
         let node = nodes[self.cluster.network.rng.index(nodes.len())];
         let line = format!("CLUSTER GOAL {words}");
         self.cluster.journal.count("changes of the goal", 1);
-        self.operator.insist(&mut self.cluster, |operator, cluster| operator.order(cluster, node, &line))?;
+        self.operator.order_until_done(&mut self.cluster, node, &line)?;
         Ok(())
     }
 
@@ -321,9 +316,7 @@ impl World {
         let Self { cluster, operator, workloads, damaged, .. } = self;
         let mut count = workloads.conclude(operator, cluster, shards)?;
         for key in keys {
-            operator.database = key.database(cluster.settings.databases());
-            let reply = operator.order(cluster, shards.owner(key.slot)?, &key.read_all())?;
-            let numbers = numbers_in(&reply).ok_or_else(|| format!("{key} holds {reply:?}"))?;
+            let numbers = operator.read_writes(cluster, shards.owner(key.slot)?, key)?;
             count += usize::from(!numbers.is_empty());
             let lost = cluster.clients.history.check(key, &numbers, self.plan.promise);
             cluster.journal.count("lost writes", lost.map_err(|text| format!("{key}: {text}"))?.len() as u64);

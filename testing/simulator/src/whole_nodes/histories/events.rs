@@ -250,7 +250,7 @@ fn flush(source: &mut Source, primary: usize) -> Result<(), String> {
 
 /// The former owner must set the keys aside before it deletes them.
 fn take_slot(source: &mut Source, slot: u16, to: usize) -> Result<(), String> {
-    let owner = source.layout.primary(source.layout.owners[&slot]);
+    let owner = source.layout.owner(slot);
     let taker = source.layout.primary(to);
     let Ok(before) = source.snapshot(owner, &SlotRanges::one(slot)) else { return Ok(()) };
     let Source { cluster, operator, layout, .. } = source;

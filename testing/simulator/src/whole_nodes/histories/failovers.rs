@@ -120,6 +120,6 @@ pub(super) fn expire_across_failover(source: &mut Source, slot: u16, nodes: &[us
 fn save_moves(source: &mut Source, primary: usize) {
     let Source { cluster, operator, .. } = source;
     if cluster.settings.topology == Topology::Cluster && cluster.settings.storage == Storage::Snapshots {
-        _ = operator.insist(cluster, |operator, cluster| operator.order(cluster, primary, "SAVE"));
+        _ = operator.order_until_done(cluster, primary, "SAVE");
     }
 }

@@ -29,7 +29,7 @@ fn begin_import(source: &mut Source) -> Result<usize, String> {
     source.primaries()?;
     let slot = source.random_slot();
     let Source { cluster, operator, layout, .. } = source;
-    let owner = layout.primary(layout.owners[&slot]);
+    let owner = layout.owner(slot);
     let importer = cluster.add_empty(cluster.settings.configuration(), 0);
     cluster.run_for(START_US)?;
     operator.database = 0;

@@ -26,7 +26,6 @@ mod standby;
 #[cfg(test)]
 mod tests;
 
-use super::clients::Clients;
 use super::cluster::{Cluster, Holdings};
 use super::history::Promise;
 use super::journal::Journal;
@@ -67,9 +66,8 @@ pub(crate) fn run(seed: u64, is_ordinary: bool, keeps_log: bool) -> Result<Repor
     let mut rng = Rng::new(seed);
     let settings = settings(seed, is_ordinary, &mut rng);
     let standby = Standby::new(&mut rng);
-    let clients = Clients::new(&settings);
     let is_like_redis = settings.durability == Durability::Async && rng.chance(1, 5);
-    let mut cluster = Cluster::new(settings, clients, Journal::of_histories(keeps_log), rng);
+    let mut cluster = Cluster::new(settings, Journal::of_histories(keeps_log), rng);
     cluster.holdings = Some(Holdings::new(cluster.settings.shards, cluster.settings.databases()));
     if cluster.settings.directives.contains(&HEALING[0]) {
         cluster.journal.record_feature(Circumstance::Healing);

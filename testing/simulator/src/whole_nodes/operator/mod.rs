@@ -7,7 +7,7 @@ mod moves;
 use super::caller::Caller;
 use super::cluster::Cluster;
 use super::facts::Facts;
-use super::keys::Key;
+use super::keys::{Key, numbers_in};
 use super::network::{Actor, node_at};
 use super::pipelines::PIPELINES;
 use super::plan::{Durability, Topology, Who};
@@ -18,7 +18,7 @@ use moves::KeyMove;
 use shoal_cluster::NodeId;
 use shoal_cluster::view::RestartStage;
 use shoal_node::testing::show;
-use shoal_protocol::value::{Value, encode_request};
+use shoal_protocol::value::Value;
 use shoal_sentinel::Phase;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -53,6 +53,11 @@ impl Layout {
 
     pub fn primary(&self, shard: usize) -> usize {
         self.shards[shard][0]
+    }
+
+    /// The primary of a slot with keys.
+    pub fn owner(&self, slot: u16) -> usize {
+        self.primary(self.owners[&slot])
     }
 }
 
@@ -101,10 +106,8 @@ impl Operator {
 
     /// Sends one command whose words can have spaces.
     pub fn call(&mut self, cluster: &mut Cluster, node: usize, words: &[&str]) -> Result<Value, String> {
-        let mut bytes = Vec::new();
-        encode_request(words, &mut bytes);
         self.caller.open(&mut cluster.network, node);
-        self.caller.send_bytes(&mut cluster.network, node, bytes);
+        self.caller.send_words(&mut cluster.network, node, words);
         self.await_replies(cluster, node, words[0])
     }
 
@@ -116,18 +119,15 @@ impl Operator {
         words: &[Vec<u8>],
     ) -> Result<Value, String> {
         self.ask(cluster, node, "PING")?;
-        let mut bytes = Vec::new();
-        encode_request(words, &mut bytes);
-        self.caller.send_bytes(&mut cluster.network, node, bytes);
+        self.caller.send_words(&mut cluster.network, node, words);
         self.await_replies(cluster, node, &words[0].escape_ascii().to_string())
     }
 
     fn await_replies(&mut self, cluster: &mut Cluster, node: usize, line: &str) -> Result<Value, String> {
         let deadline_us = cluster.network.now_us() + REPLY_TIMEOUT_US;
-        let mut receive = |cluster: &mut Cluster| self.caller.receive(&mut cluster.network, node).transpose();
         // The caller keeps the replies to SELECT.
         let answered = line.lines().filter(|line| !line.starts_with("SELECT "));
-        match answered.map(|_| cluster.run_until(deadline_us, &mut receive)).last().flatten() {
+        match answered.map(|_| cluster.await_reply(&mut self.caller, node, deadline_us)).last().flatten() {
             Some(Ok(reply)) if reply.is_error() => Err(format!("n{node} {line:.100}: {}", show(&reply))),
             Some(Ok(reply)) => Ok(reply),
             _ => {
@@ -145,6 +145,23 @@ impl Operator {
             Err(text) => format!("operator {text}"),
         });
         reply
+    }
+
+    /// Repeats [`Operator::order`] until it succeeds.
+    pub fn order_until_done(
+        &mut self,
+        cluster: &mut Cluster,
+        node: usize,
+        line: &str,
+    ) -> Result<Value, String> {
+        self.insist(cluster, |operator, cluster| operator.order(cluster, node, line))
+    }
+
+    /// Returns the numbers of the writes that a key has at this node.
+    pub fn read_writes(&mut self, cluster: &mut Cluster, node: usize, key: Key) -> Result<Vec<u64>, String> {
+        self.database = key.database(cluster.settings.databases());
+        let reply = self.order(cluster, node, &key.read_all())?;
+        numbers_in(&reply).ok_or_else(|| format!("{key} holds {reply:?}"))
     }
 
     /// Repeats an attempt until it succeeds. Returns the last error at the time limit.

@@ -30,12 +30,12 @@ impl Operator {
     /// Begins an atomic migration. A fault may prevent it.
     pub fn move_slot(&mut self, cluster: &mut Cluster, layout: &Layout, slot: u16, to: usize) {
         let line = migration(slot, layout.ids[&layout.primary(to)]);
-        let _ = self.order(cluster, layout.primary(layout.owners[&slot]), &line);
+        let _ = self.order(cluster, layout.owner(slot), &line);
     }
 
     /// Begins to return a slot to its owner in `layout`. The first migration may not have ended.
     pub fn move_slot_back(&mut self, cluster: &mut Cluster, layout: &Layout, slot: u16, from: usize) {
-        let line = migration(slot, layout.ids[&layout.primary(layout.owners[&slot])]);
+        let line = migration(slot, layout.ids[&layout.owner(slot)]);
         let has_begun = self.order(cluster, layout.primary(from), &line).is_ok();
         cluster.journal.count("returned slots", has_begun.into());
     }

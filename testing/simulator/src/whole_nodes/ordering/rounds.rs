@@ -339,8 +339,8 @@ impl Desk<'_> {
         self.operator.database = 0;
         for (slot, indexes) in slots {
             let lines: String = indexes.iter().map(|&index| command(&keys[index]) + "\n").collect();
-            let (node, lines) =
-                (self.layout.primary(self.layout.owners[&slot]), format!("MULTI\n{lines}EXEC"));
+            let node = self.layout.owner(slot);
+            let lines = format!("MULTI\n{lines}EXEC");
             let reply = self
                 .operator
                 .insist(self.cluster, |operator, cluster| operator.ask(cluster, node, &lines))?;

@@ -1,7 +1,6 @@
 //! A search and a query by labels meet the same fault at the same time. Both must find all their keys.
 
 use crate::whole_nodes::caller::Caller;
-use crate::whole_nodes::clients::Clients;
 use crate::whole_nodes::cluster::Cluster;
 use crate::whole_nodes::journal::Journal;
 use crate::whole_nodes::keys::Key;
@@ -51,13 +50,12 @@ fn searches_and_queries_by_labels_are_complete_under_the_same_faults() {
 fn run(seed: u64, delay_us: u64) -> Result<(), String> {
     let mut settings = plan_with(Step::Join).settings;
     settings.directives.push(("search-on-timeout", "fail"));
-    let clients = Clients::new(&settings);
-    let cluster = &mut Cluster::new(settings, clients, Journal::new(false), Rng::new(seed));
+    let cluster = &mut Cluster::new(settings, Journal::new(false), Rng::new(seed));
     let operator = &mut Operator::new(SHARDS);
     let (layout, _) = operator.settle(cluster)?;
     operator.ask(cluster, layout.primary(0), "FT.CREATE documents ON HASH SCHEMA code NUMERIC")?;
     for Key { slot, tag, .. } in keys() {
-        let node = layout.primary(layout.owners[&slot]);
+        let node = layout.owner(slot);
         operator.ask(cluster, node, &format!("HSET {{{tag}}}hash code 1"))?;
         operator.ask(cluster, node, &format!("TS.ADD {{{tag}}}series 1 1 LABELS kind any"))?;
     }
@@ -98,8 +96,7 @@ fn check_queries(cluster: &mut Cluster, node: usize) -> Result<(), String> {
     });
     let deadline_us = cluster.network.now_us() + REPLY_TIMEOUT_US;
     for (mut caller, (line, suffix)) in callers.into_iter().zip(QUERIES) {
-        let reply =
-            cluster.run_until(deadline_us, |cluster| caller.receive(&mut cluster.network, node).transpose());
+        let reply = cluster.await_reply(&mut caller, node, deadline_us);
         caller.close(&mut cluster.network, node);
         let reply = reply.and_then(Result::ok).ok_or_else(|| format!("{line}: no reply"))?;
         let names = reply.as_elements().into_iter().flatten().filter_map(Value::as_bytes);

@@ -23,7 +23,7 @@ use documents::{Document, DocumentKey, Source, number_in};
 use model::{Answer, Model, Period, Version, overlap};
 use queries::{Filter, Form, Query};
 use shoal_node::testing::show;
-use shoal_protocol::value::{Value, encode_request};
+use shoal_protocol::value::Value;
 
 const REPLY_TIMEOUT_US: u64 = 1_500_000;
 /// An atomic migration takes about 60 ms, so it still runs for this time after its order.
@@ -51,7 +51,7 @@ impl Audit {
         operator.order(cluster, layout.primary(0), Source::Json.creation())?;
         for key in &audit.keys {
             let state = Some(Document::draw(&mut cluster.network.rng));
-            audit.ask(cluster, layout.primary(layout.owners[&key.slot]), &key.write(state))?;
+            audit.ask(cluster, layout.owner(key.slot), &key.write(state))?;
             model.versions.push(vec![Version { state, period: 0..=0 }]);
         }
         operator.order(cluster, layout.primary(layout.shards.len() - 1), Source::Hash.creation())?;
@@ -155,9 +155,9 @@ impl Audit {
         let mut versions = Vec::new();
         let previous = std::mem::replace(&mut operator.database, self.database);
         for key in &self.keys {
-            let (node, begin_us) = (layout.primary(layout.owners[&key.slot]), cluster.network.now_us());
-            let reply =
-                operator.insist(cluster, |operator, cluster| operator.order(cluster, node, &key.read()))?;
+            let node = layout.owner(key.slot);
+            let begin_us = cluster.network.now_us();
+            let reply = operator.order_until_done(cluster, node, &key.read())?;
             let period = begin_us..=cluster.network.now_us();
             versions.push(Version { state: number_in(&reply).map(Document), period });
         }
@@ -167,14 +167,12 @@ impl Audit {
 
     /// Like [`Operator::ask`], for words that can contain spaces.
     fn ask(&self, cluster: &mut Cluster, node: usize, words: &[String]) -> Result<Value, String> {
-        let (mut caller, mut bytes) = (Caller::new(Actor::Operator), Vec::new());
-        encode_request(words, &mut bytes);
+        let mut caller = Caller::new(Actor::Operator);
         caller.open(&mut cluster.network, node);
         caller.select(&mut cluster.network, node, self.database);
-        caller.send_bytes(&mut cluster.network, node, bytes);
+        caller.send_words(&mut cluster.network, node, words);
         let deadline_us = cluster.network.now_us() + REPLY_TIMEOUT_US;
-        let reply =
-            cluster.run_until(deadline_us, |cluster| caller.receive(&mut cluster.network, node).transpose());
+        let reply = cluster.await_reply(&mut caller, node, deadline_us);
         caller.close(&mut cluster.network, node);
         match reply.and_then(Result::ok) {
             Some(reply) if !reply.is_error() => Ok(reply),

@@ -16,7 +16,6 @@ mod promises;
 mod replicas;
 mod streams;
 
-use super::clients::Clients;
 use super::cluster::Cluster;
 use super::journal::Journal;
 use super::network::Route;
@@ -73,9 +72,8 @@ struct Checks {
 impl Servers {
     /// Starts each server as an empty primary.
     pub fn new(seed: u64, settings: Settings, keeps_log: bool) -> Self {
-        let clients = Clients::new(&settings);
         let journal = Journal::of_servers(keeps_log);
-        let mut cluster = Cluster::without_nodes(settings, clients, journal, Rng::new(seed));
+        let mut cluster = Cluster::without_nodes(settings, journal, Rng::new(seed));
         for _ in 0..cluster.settings.nodes() {
             let node = cluster.add_empty(cluster.settings.configuration(), 0);
             cluster.network.routes.insert(node, Route { delays_us: 0..DELAY_MAX_US, rates: RATES.to_vec() });
@@ -123,13 +121,9 @@ impl Servers {
     /// Checks the last verdict, and returns the result of the run.
     pub fn conclude(mut self, seed: u64, result: Result<(), String>) -> Result<Report, Failure> {
         let result = result.and_then(|()| verdict::check(&mut self.cluster));
-        let now_us = self.now_us();
         let served = self.late_results(Role::Waiter);
-        let journal = &mut self.cluster.journal;
-        journal.count("virtual ms", now_us / 1000);
-        journal.count("served", served);
-        let result = journal.check().and(result);
-        journal.take_report().conclude(seed, now_us, result)
+        self.cluster.journal.count("served", served);
+        self.cluster.conclude(seed, result)
     }
 
     pub fn now_us(&self) -> u64 {
