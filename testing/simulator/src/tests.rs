@@ -8,6 +8,13 @@ fn script(scenario: &mut Scenario, faults: impl IntoIterator<Item = (u64, Fault)
     scenario.script.extend(faults.into_iter().map(|(at_ms, fault)| TimedFault { at_ms, fault }));
 }
 
+/// Three shards with one replica each. These faults happen within the first `faults_ms`.
+fn three_shards(faults_ms: u64, faults: impl IntoIterator<Item = (u64, Fault)>) -> Scenario {
+    let mut scenario = Scenario { faults_ms, ..Scenario::calm(3, 1) };
+    script(&mut scenario, faults);
+    scenario
+}
+
 fn passes(seed: u64, scenario: &Scenario) -> Report {
     run(seed, scenario, false).unwrap_or_else(|failure| panic!("{failure}"))
 }
@@ -96,14 +103,12 @@ fn a_double_vote_is_caught() {
 #[test]
 fn a_killed_primary_is_replaced_within_four_seconds() {
     for seed in 0..20 {
-        let mut scenario = Scenario::calm(3, 1);
-        scenario.config.require_full_coverage = false;
-        scenario.faults_ms = 8000;
         // Unlike a dead process, a dead machine does not close its connections. The detection then takes longer, by up to half
         // of the node timeout.
         let noticed = seed % 2 == 0;
         let kill = Fault::Crash { node: seed as usize % 3, down_ms: None, noticed };
-        script(&mut scenario, [(1000, kill)]);
+        let mut scenario = three_shards(8000, [(1000, kill)]);
+        scenario.config.require_full_coverage = false;
         let report = passes(seed, &scenario);
         assert_eq!(report["promotions"], 1, "seed {seed}");
         let allowed_ms = if noticed { 4000 } else { 5000 };
@@ -114,10 +119,8 @@ fn a_killed_primary_is_replaced_within_four_seconds() {
 #[test]
 fn a_hung_executor_is_failed_over() {
     for seed in 0..10 {
-        let mut scenario = Scenario::calm(3, 1);
+        let mut scenario = three_shards(32_000, [(1000, Fault::Hang { node: 0, for_ms: 30_000 })]);
         scenario.config.node_timeout_ms = 5000;
-        scenario.faults_ms = 32_000;
-        script(&mut scenario, [(1000, Fault::Hang { node: 0, for_ms: 30_000 })]);
         let report = passes(seed, &scenario);
         assert_eq!(report["promotions"], 1, "seed {seed}");
     }
@@ -126,10 +129,9 @@ fn a_hung_executor_is_failed_over() {
 #[test]
 fn a_long_command_raises_no_suspicion() {
     for seed in 0..10 {
-        let mut scenario = Scenario::calm(3, 1);
+        let mut scenario =
+            three_shards(10_000, (0..6).map(|node| (1000, Fault::LongCommand { node, for_ms: 6000 })));
         scenario.config.node_timeout_ms = 5000;
-        scenario.faults_ms = 10_000;
-        script(&mut scenario, (0..6).map(|node| (1000, Fault::LongCommand { node, for_ms: 6000 })));
         let report = passes(seed, &scenario);
         assert_eq!(
             (report["suspicions"], report["failures"], report["promotions"]),
@@ -142,11 +144,8 @@ fn a_long_command_raises_no_suspicion() {
 #[test]
 fn a_short_partition_causes_no_failover() {
     for seed in 0..10 {
-        let mut scenario = Scenario::calm(3, 1);
-        scenario.faults_ms = 10_000;
         let cut = Fault::Partition { group: [0].into(), others: None, one_way: false, for_ms: 900 };
-        script(&mut scenario, [(1000, cut)]);
-        let report = passes(seed, &scenario);
+        let report = passes(seed, &three_shards(10_000, [(1000, cut)]));
         assert_eq!((report["failures"], report["promotions"]), (0, 0), "seed {seed}");
     }
 }
@@ -154,13 +153,9 @@ fn a_short_partition_causes_no_failover() {
 #[test]
 fn no_election_without_a_majority() {
     for seed in 0..10 {
-        let mut scenario = Scenario::calm(3, 1);
-        scenario.faults_ms = 20_000;
         // Two of three primaries are down, so the third primary and the replicas cannot elect a new one.
-        script(
-            &mut scenario,
-            (0..2).map(|node| (1000, Fault::Crash { node, down_ms: Some(15_000), noticed: true })),
-        );
+        let crash = |node| (1000, Fault::Crash { node, down_ms: Some(15_000), noticed: true });
+        let scenario = three_shards(20_000, (0..2).map(crash));
         assert_eq!(passes(seed, &scenario)["promotions"], 0, "seed {seed}");
     }
 }
@@ -203,10 +198,8 @@ fn a_replica_that_has_missed_many_writes_is_not_elected() {
 }
 
 fn late_election(faults: impl IntoIterator<Item = (u64, Fault)>) -> Scenario {
-    let mut scenario = Scenario::calm(3, 1);
+    let mut scenario = three_shards(80_000, faults);
     scenario.config.replica_validity_factor = 10;
-    scenario.faults_ms = 80_000;
-    script(&mut scenario, faults);
     scenario
 }
 
@@ -214,9 +207,7 @@ fn late_election(faults: impl IntoIterator<Item = (u64, Fault)>) -> Scenario {
 fn a_manual_failover_takes_no_time_and_no_failure() {
     for kind in [FailoverKind::Coordinated, FailoverKind::Force] {
         for seed in 0..10 {
-            let mut scenario = Scenario::calm(3, 1);
-            scenario.faults_ms = 5000;
-            script(&mut scenario, [(1000, Fault::ManualFailover { node: 3, kind })]);
+            let scenario = three_shards(5000, [(1000, Fault::ManualFailover { node: 3, kind })]);
             let report = passes(seed, &scenario);
             assert_eq!((report["promotions"], report["suspicions"]), (1, 0), "{kind:?}, seed {seed}");
             assert!(

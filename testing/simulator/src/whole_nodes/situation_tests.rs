@@ -5,14 +5,11 @@
 use super::history::Promise;
 use super::operator::OUTAGE_MAX_US;
 use super::ordering::Pace;
-use super::plan::{Durability, Fault, Plan, Step, Who};
-use super::tests::plan_with;
-use super::world::World;
+use super::plan::{Durability, Fault, Plan, Step, Who, fault};
+use super::tests::{PRIMARY, REPLICA, passes, plan_with};
 use crate::Case;
 use shoal_state_machine::take_situations;
 
-const PRIMARY: Who = Who { shard: 0, rank: 0 };
-const REPLICA: Who = Who { shard: 0, rank: 1 };
 const FORWARDING: (&str, &str) = ("cluster-forwarding", "yes");
 /// The most seeds that a test may need to reach its situation.
 const SEEDS_MAX: u64 = 40;
@@ -22,7 +19,7 @@ const SEEDS_MAX: u64 = 40;
 fn check_plan(situation: &str, count: usize, plan: impl Fn(u64) -> Plan) {
     let reaches = |&seed: &u64| {
         take_situations().for_each(drop);
-        World::new(seed, plan(seed), false).run().unwrap_or_else(|failure| panic!("{failure}"));
+        passes(seed, plan(seed));
         take_situations().any(|name| name == situation)
     };
     assert_eq!((0..SEEDS_MAX).filter(reaches).take(count).count(), count, "too few seeds reach: {situation}");
@@ -47,10 +44,6 @@ fn durable_plan(replicas: usize, steps: Vec<(u64, Step)>) -> Plan {
     plan.settings.durability = Durability::Replicated;
     plan.settings.replicas = replicas;
     plan
-}
-
-fn fault(fault: Fault, nodes: &[Who], for_us: u64) -> Step {
-    Step::Fault { fault, nodes: nodes.to_vec(), for_us }
 }
 
 /// Its successor has moved a slot away meanwhile.

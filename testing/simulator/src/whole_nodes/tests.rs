@@ -2,13 +2,13 @@
 
 use super::history::{Outcome, Promise};
 use super::operator::OUTAGE_MAX_US;
-use super::plan::{Durability, Episode, Fault, Plan, Settings, Step, Storage, Topology, Who};
+use super::plan::{Durability, Episode, Fault, Plan, Settings, Step, Storage, Topology, Who, fault};
 use super::sabotage::Sabotage;
 use super::world::World;
-use crate::{Options, Simulation};
+use crate::{Options, Report, Simulation};
 
-const PRIMARY: Who = Who { shard: 0, rank: 0 };
-const REPLICA: Who = Who { shard: 0, rank: 1 };
+pub(super) const PRIMARY: Who = Who { shard: 0, rank: 0 };
+pub(super) const REPLICA: Who = Who { shard: 0, rank: 1 };
 
 /// A plan with one step in the first shard, which must not lose anything although the nodes are not durable.
 pub(super) fn plan_with(step: Step) -> Plan {
@@ -18,6 +18,12 @@ pub(super) fn plan_with(step: Step) -> Plan {
         episodes: vec![Episode { shard: 0, steps: vec![(200_000, step)] }],
         promise: Promise::Linearizable,
     }
+}
+
+/// Runs a seed that must pass.
+#[track_caller]
+pub(super) fn passes(seed: u64, plan: Plan) -> Report {
+    World::new(seed, plan, false).run().unwrap_or_else(|failure| panic!("{failure}"))
 }
 
 fn under_sentinels(mut plan: Plan) -> Plan {
@@ -35,7 +41,7 @@ fn check_durable_seeds(simulation: Simulation) {
 #[track_caller]
 fn check_passes(plan: &Plan) {
     for seed in 0..3 {
-        World::new(seed, plan.clone(), false).run().unwrap_or_else(|failure| panic!("{failure}"));
+        passes(seed, plan.clone());
     }
 }
 
@@ -43,7 +49,7 @@ fn check_passes(plan: &Plan) {
 #[track_caller]
 fn check_failure(passing: &Plan, failing: &Plan, reason: &str) {
     for seed in 0..5 {
-        World::new(seed, passing.clone(), false).run().unwrap_or_else(|failure| panic!("{failure}"));
+        passes(seed, passing.clone());
         if let Err(failure) = World::new(seed, failing.clone(), false).run() {
             println!("{failure}");
             return assert!(failure.text.contains(reason), "{failure}");
@@ -116,7 +122,7 @@ fn a_group_under_sentinels_survives_gentle_faults() {
 
 #[test]
 fn a_primary_that_is_cut_off_from_its_sentinels_loses_confirmed_writes() {
-    let step = Step::Fault { fault: Fault::CutOff { clients: 2 }, nodes: vec![PRIMARY], for_us: 4_000_000 };
+    let step = fault(Fault::CutOff { clients: 2 }, &[PRIMARY], 4_000_000);
     let strict = under_sentinels(plan_with(step));
     check_failure(
         &Plan { promise: Promise::Asynchronous, ..strict.clone() },
@@ -150,11 +156,7 @@ fn a_spare_node_replaces_a_dead_one() {
 /// The primary serves its client until it notices that it has lost the majority. The others elect its replica.
 #[test]
 fn a_primary_that_is_cut_off_with_a_client_loses_confirmed_writes() {
-    let strict = plan_with(Step::Fault {
-        fault: Fault::CutOff { clients: 1 },
-        nodes: vec![PRIMARY],
-        for_us: 4_000_000,
-    });
+    let strict = plan_with(fault(Fault::CutOff { clients: 1 }, &[PRIMARY], 4_000_000));
     let mut world = World::new(0, Plan { promise: Promise::Asynchronous, ..strict.clone() }, false);
     let report = world.run().unwrap_or_else(|failure| panic!("{failure}"));
     let ends_us = world.lost.iter().map(|write| match write.outcome {
@@ -175,7 +177,7 @@ fn a_primary_that_is_cut_off_with_a_client_loses_confirmed_writes() {
 
 #[test]
 fn a_primary_that_returns_with_a_torn_file_keeps_replicated_writes() {
-    let mut plan = plan_with(Step::Fault { fault: Fault::PowerCut, nodes: vec![PRIMARY], for_us: 10_000 });
+    let mut plan = plan_with(fault(Fault::PowerCut, &[PRIMARY], 10_000));
     (plan.settings.storage, plan.promise) = (Storage::EverySecond, Promise::Asynchronous);
     check_passes(&plan);
 }
@@ -183,7 +185,7 @@ fn a_primary_that_returns_with_a_torn_file_keeps_replicated_writes() {
 #[test]
 fn a_power_cut_while_keys_move_loses_nothing() {
     let mut plan = plan_with(Step::MoveKeys { to: 1 });
-    let step = Step::Fault { fault: Fault::PowerCut, nodes: vec![PRIMARY], for_us: 10_000 };
+    let step = fault(Fault::PowerCut, &[PRIMARY], 10_000);
     plan.episodes[0].steps.push((230_000, step));
     plan.settings.has_automatic_failover = false;
     check_passes(&plan);
@@ -203,7 +205,7 @@ fn a_target_that_is_replaced_as_it_claims_leaves_no_slots_behind() {
                 (at_us, Step::Command(Who { shard: 1, rank: 1 }, "CLUSTER FAILOVER FORCE")),
                 (at_us + 100_000, cut_off(vec![target], absence_us)),
             ];
-            World::new(at_us, plan, false).run().unwrap_or_else(|failure| panic!("{failure}"))[name] > 0
+            passes(at_us, plan)[name] > 0
         });
         assert!(is_reached, "no run has {name}");
     }
@@ -211,7 +213,7 @@ fn a_target_that_is_replaced_as_it_claims_leaves_no_slots_behind() {
 
 #[test]
 fn a_node_that_waits_for_its_disk_or_its_replica_rests() {
-    let mut plan = plan_with(Step::Fault { fault: Fault::FullDisk, nodes: vec![PRIMARY], for_us: 1_000_000 });
+    let mut plan = plan_with(fault(Fault::FullDisk, &[PRIMARY], 1_000_000));
     plan.settings.durability = Durability::Disk;
     plan.settings.storage = Storage::EverySecond;
     check_passes(&plan);
@@ -224,8 +226,7 @@ fn a_node_that_waits_for_its_disk_or_its_replica_rests() {
 
 #[test]
 fn a_primary_that_starts_again_and_again_is_replaced() {
-    let mut plan =
-        plan_with(Step::Fault { fault: Fault::FullDisk, nodes: vec![PRIMARY], for_us: 10_000_000 });
+    let mut plan = plan_with(fault(Fault::FullDisk, &[PRIMARY], 10_000_000));
     plan.episodes[0].steps.push((1_500_000, Step::ExpectService));
     plan.settings.durability = Durability::Replicated;
     plan.settings.replicas = 2;

@@ -1,13 +1,11 @@
 //! The disk tier: lasting damage, more data than memory, and a failing seed for each of its rules.
 
 use super::history::Promise;
-use super::plan::{DISK_TIER, Fault, Plan, Step, Values, Who};
-use super::tests::plan_with;
+use super::plan::{DISK_TIER, Fault, Plan, Step, Values};
+use super::tests::{PRIMARY, REPLICA, passes, plan_with};
 use super::world::World;
 use shoal_store::tier::Rule;
 
-const PRIMARY: Who = Who { shard: 0, rank: 0 };
-const REPLICA: Who = Who { shard: 0, rank: 1 };
 const SEEDS: u64 = 20;
 
 fn plan(values: Values, step: Step) -> Plan {
@@ -40,8 +38,7 @@ fn check_necessary(rule: Rule, plan: &Plan, reasons: &[&str]) {
 #[test]
 fn a_primary_with_a_damaged_tier_ends_and_is_replaced() {
     let is_replaced = |seed| {
-        let report = World::new(seed, plan(Values::Uneven, kill()), false).run();
-        let report = report.unwrap_or_else(|failure| panic!("{failure}"));
+        let report = passes(seed, plan(Values::Uneven, kill()));
         report["ends at damaged tiers"] > 0 && report["promotions"] > 0
     };
     assert!((0..SEEDS).any(is_replaced));
@@ -50,8 +47,7 @@ fn a_primary_with_a_damaged_tier_ends_and_is_replaced() {
 #[test]
 fn more_data_than_memory_survive_a_failover_and_a_slot_move() {
     for (seed, step) in (0..).zip([kill(), Step::MoveSlot { to: 1 }, Step::MoveKeys { to: 1 }]) {
-        let report = World::new(seed, plan(Values::BeyondLimit, step), false).run();
-        report.unwrap_or_else(|failure| panic!("{failure}"));
+        passes(seed, plan(Values::BeyondLimit, step));
     }
 }
 

@@ -584,6 +584,10 @@ impl<'a> Dice<'a> {
     }
 }
 
+pub(super) fn fault(fault: Fault, nodes: &[Who], for_us: u64) -> Step {
+    Step::Fault { fault, nodes: nodes.to_vec(), for_us }
+}
+
 pub(super) fn pick<T: Copy>(rng: &mut Rng, items: &[T]) -> T {
     items[rng.index(items.len())]
 }

@@ -2,7 +2,7 @@
 //! server is its index.
 
 use super::varied::Steps;
-use super::{Episode, Fault, Plan, Settings, Step, Topology, Who, pick};
+use super::{Episode, Fault, Plan, Settings, Step, Topology, Who, fault, pick};
 use crate::whole_nodes::history::Promise;
 use shoal_state_machine::Rng;
 
@@ -188,8 +188,4 @@ fn pair(servers: &[Who], rng: &mut Rng) -> [Who; 2] {
     let one = rng.index(servers.len());
     let other = (one + 1 + rng.index(servers.len() - 1)) % servers.len();
     [servers[one], servers[other]]
-}
-
-fn fault(fault: Fault, nodes: &[Who], for_us: u64) -> Step {
-    Step::Fault { fault, nodes: nodes.to_vec(), for_us }
 }

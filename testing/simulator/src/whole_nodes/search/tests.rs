@@ -2,9 +2,8 @@
 
 use super::documents::{Document, Source};
 use super::queries::{Filter, Form, Query, States};
-use crate::whole_nodes::plan::{Step, Values, Who};
-use crate::whole_nodes::tests::plan_with;
-use crate::whole_nodes::world::World;
+use crate::whole_nodes::plan::{Step, Values};
+use crate::whole_nodes::tests::{REPLICA, passes, plan_with};
 use shoal_protocol::value::Value;
 
 #[test]
@@ -13,13 +12,13 @@ fn short_and_long_searches_are_exact_while_the_cluster_changes() {
         (Step::MoveSlot { to: 1 }, "searches in atomic migrations"),
         (Step::MoveSlot { to: 1 }, "searches in transactions"),
         (Step::MoveKeys { to: 1 }, "searches in migrations by key"),
-        (Step::Command(Who { shard: 0, rank: 1 }, "CLUSTER FAILOVER"), "promotions"),
+        (Step::Command(REPLICA, "CLUSTER FAILOVER"), "promotions"),
     ] {
         let counts = [(3, "1"), (7, "128kb")].map(|(seed, slice)| {
             let mut plan = plan_with(step.clone());
             plan.settings.contents.has_modules = true;
             plan.settings.directives.extend([("reply-slice-size", slice), ("cluster-forwarding", "yes")]);
-            let report = World::new(seed, plan, false).run().unwrap_or_else(|failure| panic!("{failure}"));
+            let report = passes(seed, plan);
             assert!(report["judged searches"] > 0 && report["written documents"] > 0, "{report}");
             assert_eq!(report["failed searches"], 0, "{report}");
             report[name]
@@ -30,11 +29,11 @@ fn short_and_long_searches_are_exact_while_the_cluster_changes() {
 
 #[test]
 fn searches_near_the_memory_limit_are_exact_and_evict_nothing() {
-    for step in [Step::MoveSlot { to: 1 }, Step::Command(Who { shard: 0, rank: 1 }, "CLUSTER FAILOVER")] {
+    for step in [Step::MoveSlot { to: 1 }, Step::Command(REPLICA, "CLUSTER FAILOVER")] {
         let mut plan = plan_with(step);
         plan.settings.values = Values::NearLimit;
         plan.settings.contents.has_modules = true;
-        let report = World::new(3, plan, false).run().unwrap_or_else(|failure| panic!("{failure}"));
+        let report = passes(3, plan);
         assert!(report["judged searches"] > 0 && report["failed searches"] == 0, "{report}");
     }
 }

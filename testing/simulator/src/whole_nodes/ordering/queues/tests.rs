@@ -6,16 +6,13 @@ use crate::report::Report;
 use crate::whole_nodes::history::Promise;
 use crate::whole_nodes::ordering::Pace;
 use crate::whole_nodes::plan::{Durability, Fault, Plan, Step, Who};
-use crate::whole_nodes::tests::plan_with;
+use crate::whole_nodes::tests::{PRIMARY, REPLICA, passes, plan_with};
 use crate::whole_nodes::world::World;
 use shoal_protocol::Command;
 use shoal_protocol::command::Flags;
 use shoal_upstream::resending::Rule;
 use std::collections::BTreeSet;
-use std::ops::Range;
 
-const PRIMARY: Who = Who { shard: 0, rank: 0 };
-const REPLICA: Who = Who { shard: 0, rank: 1 };
 /// The most seeds that a plan may need to lose a reply.
 const SEEDS_MAX: u64 = 60;
 
@@ -39,17 +36,6 @@ fn losing_replies(durability: Durability) -> Plan {
         plan.promise = Promise::Asynchronous;
     }
     plan
-}
-
-#[track_caller]
-fn passes(plan: &Plan, seeds: Range<u64>) -> Report {
-    let mut total = Report::default();
-    for seed in seeds {
-        total.include(
-            &World::new(seed, plan.clone(), false).run().unwrap_or_else(|failure| panic!("{failure}")),
-        );
-    }
-    total
 }
 
 #[test]
@@ -81,7 +67,7 @@ fn no_error_excuses_a_second_delivery() {
 fn a_worker_learns_that_its_reply_is_lost() {
     for durability in [Durability::Async, Durability::Replicated] {
         let plan = losing_replies(durability);
-        let loses_reply = |&seed: &u64| passes(&plan, seed..seed + 1)["jobs lost with an error"] > 0;
+        let loses_reply = |&seed: &u64| passes(seed, plan.clone())["jobs lost with an error"] > 0;
         let fail = |seed| Rule::BlockedWrites.without(|| World::new(seed, plan.clone(), false).run().err());
         let failure = (0..SEEDS_MAX)
             .filter(loses_reply)
@@ -101,7 +87,8 @@ fn workers_notice_no_planned_change() {
         (Step::MoveKeys { to: 1 }, "migrations by key"),
     ] {
         for durability in [Durability::Async, Durability::Replicated] {
-            let total = passes(&with_workers(step.clone(), durability), 0..3);
+            let mut total = Report::default();
+            (0..3).for_each(|seed| total.include(&passes(seed, with_workers(step.clone(), durability))));
             assert!(total[sign] + total["deputies"] > 0 && total["delivered jobs"] > 0, "{step:?}: {total}");
             assert_eq!(total["errors of workers"], 0, "{step:?}, {durability:?}");
         }
@@ -113,7 +100,7 @@ fn the_shutdown_of_a_forwarding_node_loses_no_job() {
     let nodes = (0..3).map(|shard| Who { shard, rank: 1 }).collect();
     let plan =
         with_workers(Step::Fault { fault: Fault::Terminate, nodes, for_us: 500_000 }, Durability::Async);
-    let lost_jobs = |seed| passes(&plan, seed..seed + 1)["jobs lost with an error"];
+    let lost_jobs = |seed| passes(seed, plan.clone())["jobs lost with an error"];
     let seed = (0..SEEDS_MAX).find(|&seed| Rule::RecallAtEnd.without(|| lost_jobs(seed)) > 0);
     assert_eq!(lost_jobs(seed.expect("no shutdown meets a job")), 0);
 }
