@@ -1,7 +1,7 @@
 //! Tests the load generator with a real server. They check the requests it sends and the output that scripts
 //! read.
 
-use crate::support::{Server, our_client, run};
+use crate::support::{Server, addresses, creation, our_client, run};
 use std::process::Command;
 
 struct Result {
@@ -114,9 +114,8 @@ fn errors_end_the_run() {
 /// Starts nodes, and makes a cluster of them.
 fn cluster(count: usize, options: &[&str]) -> Vec<Server> {
     let servers: Vec<_> = (0..count).map(|_| Server::start(&["--cluster-enabled", "yes"])).collect();
-    let addresses: Vec<_> = servers.iter().map(|server| format!("127.0.0.1:{}", server.port)).collect();
-    let mut line = vec!["--cluster", "create", "--cluster-yes"];
-    line.extend(addresses.iter().map(String::as_str).chain(options.iter().copied()));
+    let addresses = addresses(&servers);
+    let line = creation(&addresses, &[&["--cluster-yes"], options].concat());
     assert_eq!(run(our_client(), &line, b"", &[]).status.code(), Some(0));
     servers
 }

@@ -1,17 +1,7 @@
 //! Compares the cluster manager with that of the real client, on clusters of real servers.
 
-use crate::support::{Server, our_client, real_client, run};
-use std::time::{Duration, Instant};
-
-fn start_nodes(count: usize) -> Vec<Server> {
-    (0..count)
-        .map(|_| Server::start(&["--cluster-enabled", "yes", "--cluster-node-timeout", "5000"]))
-        .collect()
-}
-
-fn addresses(servers: &[Server]) -> Vec<String> {
-    servers.iter().map(|server| format!("127.0.0.1:{}", server.port)).collect()
-}
+use crate::support::{Server, addresses, creation, our_client, real_client, run, start_nodes};
+use std::time::Duration;
 
 /// Text with ids and ports replaced by the number of the server, and without the dots of waiting.
 fn normalize(text: &str, servers: &[Server]) -> String {
@@ -25,17 +15,14 @@ fn normalize(text: &str, servers: &[Server]) -> String {
 
 /// Waits until all nodes know the roles and slots of all nodes.
 fn wait_until_settled(servers: &[Server]) {
-    let deadline = Instant::now() + Duration::from_secs(30);
     let settled = |server: &Server| {
         let nodes = server.real(&["CLUSTER", "NODES"]);
         nodes.lines().count() == servers.len()
             && server.real(&["CLUSTER", "INFO"]).contains("cluster_state:ok")
             && nodes.lines().filter(|line| line.contains("slave")).count() == servers.len() / 2
     };
-    while !servers.iter().all(settled) {
-        assert!(Instant::now() < deadline, "the cluster does not settle");
-        std::thread::sleep(Duration::from_millis(50));
-    }
+    shoal_client::wait_for("a settled cluster", Duration::from_secs(30), || servers.iter().all(settled))
+        .unwrap();
 }
 
 fn run_both(line: &[&str], input: &[u8]) -> [(String, String, Option<i32>); 2] {
@@ -46,6 +33,14 @@ fn run_both(line: &[&str], input: &[u8]) -> [(String, String, Option<i32>); 2] {
     })
 }
 
+/// Checks that both clients print the same, and end with the same code. Returns that code.
+#[track_caller]
+fn check_both(line: &[&str]) -> Option<i32> {
+    let [real, ours] = run_both(line, b"");
+    assert_eq!(real, ours, "{line:?}");
+    ours.2
+}
+
 #[test]
 #[ignore = "needs Redis"]
 fn create_asks_the_same_questions() {
@@ -53,9 +48,7 @@ fn create_asks_the_same_questions() {
     for client in [real_client(), our_client()] {
         let servers = start_nodes(3);
         let addresses = addresses(&servers);
-        let mut line = vec!["--cluster", "create"];
-        line.extend(addresses.iter().map(String::as_str));
-        let output = run(client, &line, b"yes\n", &[]);
+        let output = run(client, &creation(&addresses, &[]), b"yes\n", &[]);
         assert_eq!(output.status.code(), Some(0));
         let text = normalize(&String::from_utf8_lossy(&output.stdout), &servers);
         // A server lists the others in random order after joining.
@@ -73,9 +66,7 @@ fn create_asks_the_same_questions() {
 fn a_cluster_with_replicas_is_created_checked_and_used() {
     let servers = start_nodes(6);
     let addresses = addresses(&servers);
-    let mut line = vec!["--cluster", "create"];
-    line.extend(addresses.iter().map(String::as_str));
-    line.extend(["--cluster-replicas", "1", "--cluster-yes"]);
+    let line = creation(&addresses, &["--cluster-replicas", "1", "--cluster-yes"]);
     let output = run(our_client(), &line, b"", &[]);
     let text = normalize(&String::from_utf8_lossy(&output.stdout), &servers);
     assert_eq!(output.status.code(), Some(0), "{text}");
@@ -110,8 +101,7 @@ fn the_manager_agrees(addresses: &[String]) {
         vec!["--cluster", "create", &addresses[0]],
         vec!["--cluster", "check"],
     ] {
-        let [real, ours] = run_both(&line, b"");
-        assert_eq!(real, ours, "{line:?}");
+        check_both(&line);
     }
     let output = run(our_client(), &["--cluster", "check", &addresses[0], "--json"], b"", &[]);
     let report: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
@@ -148,22 +138,16 @@ fn redirections_are_followed(servers: &[Server]) {
 }
 
 fn the_second_creation_is_refused(addresses: &[String]) {
-    let mut line = vec!["--cluster", "create"];
-    line.extend(addresses.iter().map(String::as_str));
-    let [real, ours] = run_both(&line, b"");
-    assert_eq!(real, ours);
+    check_both(&creation(addresses, &[]));
 }
 
 fn open_slots_are_reported(servers: &[Server], addresses: &[String]) {
     let id = servers[1].real(&["CLUSTER", "MYID"]);
     assert_eq!(servers[0].real(&["CLUSTER", "SETSLOT", "7", "MIGRATING", id.trim()]), "OK\n");
-    let [real, ours] = run_both(&["--cluster", "check", &addresses[0]], b"");
-    assert_eq!(real, ours);
-    assert_eq!(ours.2, Some(1));
+    assert_eq!(check_both(&["--cluster", "check", &addresses[0]]), Some(1));
     assert_eq!(servers[0].real(&["CLUSTER", "SETSLOT", "7", "STABLE"]), "OK\n");
     assert_eq!(servers[0].real(&["CLUSTER", "DELSLOTS", "9"]), "OK\n");
-    let [real, ours] = run_both(&["--cluster", "check", &addresses[0]], b"");
-    assert_eq!(real, ours);
+    check_both(&["--cluster", "check", &addresses[0]]);
 }
 
 #[test]
@@ -171,14 +155,11 @@ fn open_slots_are_reported(servers: &[Server], addresses: &[String]) {
 fn fewer_than_three_primaries_and_plain_servers_are_refused() {
     let servers = start_nodes(2);
     let addresses = addresses(&servers);
-    let [real, ours] = run_both(&["--cluster", "create", &addresses[0], &addresses[1]], b"");
-    assert_eq!(real, ours);
+    check_both(&["--cluster", "create", &addresses[0], &addresses[1]]);
     let plain = Server::start(&[]);
     let address = format!("127.0.0.1:{}", plain.port);
-    let [real, ours] = run_both(&["--cluster", "check", &address], b"");
-    assert_eq!(real, ours);
-    let [real, ours] = run_both(&["--cluster", "create", &addresses[0], "127.0.0.1:1"], b"");
-    assert_eq!(real, ours);
+    check_both(&["--cluster", "check", &address]);
+    check_both(&["--cluster", "create", &addresses[0], "127.0.0.1:1"]);
     let later = run(our_client(), &["--cluster", "reshard", &addresses[0]], b"", &[]);
     assert_eq!(later.status.code(), Some(1));
 }
@@ -189,11 +170,8 @@ fn the_password_goes_to_every_node() {
     let password = ["--cluster-enabled", "yes", "--requirepass", "secret", "--masterauth", "secret"];
     let servers: Vec<_> = (0..3).map(|_| Server::start(&password)).collect();
     let addresses = addresses(&servers);
-    let mut line = vec!["--cluster", "create"];
-    line.extend(addresses.iter().map(String::as_str));
-    let [real, ours] = run_both(&line, b"");
-    assert_eq!(real, ours);
-    assert_eq!(ours.2, Some(1));
+    let mut line = creation(&addresses, &[]);
+    assert_eq!(check_both(&line), Some(1));
     line.extend(["-a", "secret", "--cluster-yes"]);
     let output = run(our_client(), &line, b"", &[]);
     assert_eq!(output.status.code(), Some(0));
@@ -213,7 +191,6 @@ fn the_password_goes_to_every_node() {
         ],
         vec!["--cluster", "info", &addresses[1], "-a", "wrong", "--no-auth-warning"],
     ] {
-        let [real, ours] = run_both(&line, b"");
-        assert_eq!(real, ours, "{line:?}");
+        check_both(&line);
     }
 }

@@ -1,7 +1,7 @@
 //! Compares the changes that the manager makes to a cluster with those of the real client on another cluster.
 //! Output and results must be equal.
 
-use crate::support::{Server, converse, our_client, real_client, run};
+use crate::support::{Server, addresses, converse, creation, our_client, real_client, run, start_nodes};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
@@ -12,12 +12,9 @@ struct Nodes {
 
 impl Nodes {
     fn new(extra: usize) -> Self {
-        let start = || Server::start(&["--cluster-enabled", "yes", "--cluster-node-timeout", "5000"]);
-        let nodes = Self { servers: (0..3 + extra).map(|_| start()).collect() };
-        let addresses: Vec<String> = (0..3).map(|index| nodes.address(index)).collect();
-        let mut line = vec!["--cluster", "create"];
-        line.extend(addresses.iter().map(String::as_str));
-        line.push("--cluster-yes");
+        let nodes = Self { servers: start_nodes(3 + extra) };
+        let addresses = addresses(&nodes.servers[..3]);
+        let line = creation(&addresses, &["--cluster-yes"]);
         assert_eq!(run(our_client(), &line, b"", &[]).status.code(), Some(0));
         nodes.wait(3);
         nodes

@@ -54,6 +54,22 @@ impl Server {
     }
 }
 
+/// Starts empty nodes in cluster mode.
+pub fn start_nodes(count: usize) -> Vec<Server> {
+    let start = |_| Server::start(&["--cluster-enabled", "yes", "--cluster-node-timeout", "5000"]);
+    (0..count).map(start).collect()
+}
+
+pub fn addresses(servers: &[Server]) -> Vec<String> {
+    servers.iter().map(|server| format!("127.0.0.1:{}", server.port)).collect()
+}
+
+/// The arguments that make a cluster of these nodes.
+pub fn creation<'a>(addresses: &'a [String], options: &[&'a str]) -> Vec<&'a str> {
+    let nodes = Vec::from_iter(addresses.iter().map(String::as_str));
+    [&["--cluster", "create"], nodes.as_slice(), options].concat()
+}
+
 pub fn real_client() -> Command {
     Command::new(outside("redis-cli"))
 }
