@@ -58,6 +58,7 @@ impl StreamId {
     }
 
     /// The id with this distance from `base`. See [`StreamId::delta_from`].
+    #[inline]
     pub const fn at_delta(base: Self, ms: i64, sequence: i64) -> Self {
         Self { ms: base.ms.wrapping_add(ms as u64), sequence: base.sequence.wrapping_add(sequence as u64) }
     }

@@ -103,17 +103,31 @@ pub(super) fn checked_length(bytes: &[u8]) -> Option<usize> {
     (length <= bytes.len()).then_some(length)
 }
 
-/// The size of a small integer or a short string at the start of `bytes`, with its backward length.
-/// `None` for other elements and for malformed ones.
-#[inline]
-pub(super) fn checked_short_size(bytes: &[u8]) -> Option<usize> {
-    let length = match *bytes.first()? {
-        0..=0x7f => 1,
-        first @ 0x80..=0xbf => 1 + (first & 0x3f),
-        0xc0..=0xdf => 2,
-        _ => return None,
-    };
-    (*bytes.get(usize::from(length))? == length).then_some(usize::from(length) + 1)
+/// The element at the start of `bytes`, and the bytes after its backward length.
+/// `None` if it is malformed or incomplete.
+#[inline(always)]
+pub(super) fn split_checked(bytes: &[u8]) -> Option<(Element<'_>, &[u8])> {
+    // The most frequent elements have a backward length of one byte.
+    match bytes {
+        [integer @ 0..=0x7f, 1, rest @ ..] => Some((Element::Integer(i64::from(*integer)), rest)),
+        [first @ 0x80..=0xbf, rest @ ..] => {
+            let length = first & 0x3f;
+            let (text, rest) = rest.split_at_checked(length.into())?;
+            let (back_length, rest) = rest.split_first()?;
+            (*back_length == length + 1).then_some((Element::Bytes(text), rest))
+        }
+        [high @ 0xc0..=0xdf, low, 2, rest @ ..] => {
+            Some((Element::Integer(integer_of_13_bits(*high, *low)), rest))
+        }
+        _ => checked_size(bytes).map(|size| (read(bytes), &bytes[size..])),
+    }
+}
+
+/// The size of any element at the start of `bytes`, with its backward length. `None` if it is malformed.
+pub(super) fn checked_size(bytes: &[u8]) -> Option<usize> {
+    let length = checked_length(bytes)?;
+    let own = back_length_bytes(length);
+    (read_back_length(bytes.get(..length + own)?) == (length, own)).then_some(length + own)
 }
 
 /// The size of the valid element at the start of `bytes`, with its backward length.

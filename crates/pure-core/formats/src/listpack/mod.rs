@@ -8,16 +8,16 @@
 //!
 //! Sources of the format: the listpack specification by Salvatore Sanfilippo, and files written by Redis 7.0.
 
+mod checking;
 mod encoding;
 mod fuzz;
 
+pub use checking::CheckingIter;
 pub use fuzz::fuzz_listpack;
 
 pub use crate::Malformed;
 use crate::thin_bytes::{Pack, ThinBytes};
-use encoding::{
-    BACK_LENGTH_MAX, Encoded, back_length_bytes, read_back_length, size_of_entry, write_back_length,
-};
+use encoding::{BACK_LENGTH_MAX, Encoded, read_back_length, size_of_entry, write_back_length};
 use std::fmt;
 
 /// Bytes before the first element.
@@ -111,15 +111,25 @@ impl Listpack {
     /// # Errors
     /// The bytes are not a valid listpack.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, Malformed> {
-        Self::checked(bytes, |_| {})
+        Self::read_from_bytes(bytes, |_| Some(())).map(|(listpack, ())| listpack)
     }
 
-    fn checked(bytes: &[u8], mut visit: impl FnMut(&[u8])) -> Result<Self, Malformed> {
-        if visit_checked(bytes, &mut visit).is_ok() {
-            return Ok(Self { bytes: ThinBytes::new(bytes) });
-        }
-        let bytes = with_usual_back_lengths(bytes).ok_or(Malformed)?;
-        visit_checked(&bytes, visit).map(|_| Self { bytes: ThinBytes::new(&bytes) })
+    /// Like [`Listpack::from_bytes`], for a caller with rules of its own. `read` checks those, so that one
+    /// pass over the elements is enough. It may be called twice.
+    ///
+    /// # Errors
+    /// The bytes are not a valid listpack, or `read` returns `None`.
+    pub fn read_from_bytes<T>(
+        bytes: &[u8],
+        read: impl Fn(&mut CheckingIter<'_>) -> Option<T>,
+    ) -> Result<(Self, T), Malformed> {
+        let attempt = |bytes: &[u8]| {
+            let mut elements = CheckingIter::new(bytes)?;
+            let result = read(&mut elements)?;
+            elements.finish()?;
+            Some((Self { bytes: ThinBytes::new(bytes) }, result))
+        };
+        attempt(bytes).or_else(|| attempt(&with_usual_back_lengths(bytes)?)).ok_or(Malformed)
     }
 
     /// Like [`Listpack::from_bytes`], but stores strings in the canonical form of an integer as integers.
@@ -128,12 +138,12 @@ impl Listpack {
     /// # Errors
     /// The bytes are not a valid listpack.
     pub fn canonical_from_bytes(bytes: &[u8]) -> Result<Self, Malformed> {
-        let mut is_canonical = true;
-        let listpack = Self::checked(bytes, |entry| {
-            // Most short strings do not even begin like a number.
-            if matches!(entry, [0x80..=0xbf, b'-' | b'0'..=b'9', ..] | [0xe0..=0xf0, ..]) {
-                is_canonical &= encoding::read(entry).canonical() == encoding::read(entry);
-            }
+        let (listpack, is_canonical) = Self::read_from_bytes(bytes, |elements| {
+            Some(elements.all(|element| match element {
+                // Most strings do not even begin like a number.
+                Element::Bytes([b'-' | b'0'..=b'9', ..]) => matches!(element.canonical(), Element::Bytes(_)),
+                _ => true,
+            }))
         })?;
         if is_canonical {
             return Ok(listpack);
@@ -634,31 +644,7 @@ impl<'a> Iterator for Iter<'a> {
 /// # Errors
 /// The bytes are not a valid listpack.
 pub fn validate(bytes: &[u8]) -> Result<usize, Malformed> {
-    visit_checked(bytes, |_| {})
-}
-
-/// Like [`validate`], and passes the bytes from each valid element on to `visit`.
-fn visit_checked(bytes: &[u8], mut visit: impl FnMut(&[u8])) -> Result<usize, Malformed> {
-    if bytes.len() < EMPTY.len() || bytes.len() > MAX_BYTES {
-        return Err(Malformed);
-    }
-    let total = u32::from_le_bytes([bytes[0], bytes[1], bytes[2], bytes[3]]);
-    let stored = u16::from_le_bytes([bytes[4], bytes[5]]);
-    if total as usize != bytes.len() || bytes[bytes.len() - 1] != END {
-        return Err(Malformed);
-    }
-    let mut rest = &bytes[HEADER_BYTES..bytes.len() - 1];
-    let mut count = 0usize;
-    while !rest.is_empty() {
-        let size = encoding::checked_short_size(rest).or_else(|| checked_size(rest)).ok_or(Malformed)?;
-        visit(rest);
-        rest = &rest[size..];
-        count += 1;
-    }
-    if stored != UNCOUNTED && usize::from(stored) != count {
-        return Err(Malformed);
-    }
-    Ok(count)
+    CheckingIter::new(bytes).and_then(CheckingIter::finish).ok_or(Malformed)
 }
 
 /// Converts a listpack of a newer Redis (redis/redis#15151). There, the backward lengths 2^14 - 1, 2^21 - 1
@@ -679,13 +665,6 @@ fn with_usual_back_lengths(bytes: &[u8]) -> Option<Vec<u8>> {
     let total = u32::from_le_bytes(*header.first_chunk()?).checked_add((usual.len() - bytes.len()) as u32)?;
     *usual.first_chunk_mut()? = total.to_le_bytes();
     Some(usual)
-}
-
-/// The size of the element at the start of `bytes`, with its backward length. `None` if it is malformed.
-fn checked_size(bytes: &[u8]) -> Option<usize> {
-    let length = encoding::checked_length(bytes)?;
-    let own = back_length_bytes(length);
-    (read_back_length(bytes.get(..length + own)?) == (length, own)).then_some(length + own)
 }
 
 #[cfg(test)]

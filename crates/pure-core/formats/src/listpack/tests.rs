@@ -223,3 +223,17 @@ fn the_shorter_backward_lengths_of_newer_servers_are_read() {
         assert!(Listpack::canonical_from_bytes(&bytes).unwrap().as_bytes() == usual.as_bytes());
     }
 }
+
+proptest! {
+    #[test]
+    fn short_elements_are_checked_like_all_others(
+        first in any::<u8>(),
+        rest in prop::collection::vec(0u8..5, 0..12),
+    ) {
+        for first in [first, first & 0x83] {
+            let bytes = [&[first], &rest[..]].concat();
+            let plain = encoding::checked_size(&bytes).map(|size| (encoding::read(&bytes), &bytes[size..]));
+            prop_assert_eq!(encoding::split_checked(&bytes), plain);
+        }
+    }
+}

@@ -8,7 +8,7 @@ use crate::types::stream::{Consumer, ConsumerId, Group, Idempotence, Log, Pendin
 use crate::types::{Collection, Stream};
 use crate::value_sink::{Payload, ValueSink};
 use shoal_formats::dump_payload::PayloadWriter;
-use shoal_formats::listpack::{Listpack, Malformed};
+use shoal_formats::listpack::Malformed;
 use shoal_formats::rdb::{Element, RdbElement, StreamMeta, ValueLayout};
 use shoal_protocol::Features;
 use std::collections::BTreeMap;
@@ -183,7 +183,7 @@ impl Builder {
     pub(super) fn element(&mut self, element: &RdbElement<'_>) -> Result<(), BadValue> {
         match (*element, &mut self.stream, &mut self.group) {
             (Element::StreamNode { id, listpack }, None, _) => {
-                let pushed = Listpack::from_bytes(listpack).and_then(|node| self.log.push_node(id, node));
+                let pushed = self.log.push_node(id, listpack);
                 if self.compresses {
                     self.log.shrink_newest();
                 }

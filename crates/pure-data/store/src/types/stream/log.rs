@@ -11,7 +11,7 @@ use crate::removed::Removed;
 use crate::types::EncodingLimits;
 use crate::types::chain::Chain;
 use crate::types::scaled;
-use shoal_formats::listpack::{Listpack, MAX_BYTES, Malformed};
+use shoal_formats::listpack::{MAX_BYTES, Malformed};
 use shoal_formats::rdb::StreamHistory;
 use shoal_formats::stream_id::StreamId;
 use std::borrow::Cow;
@@ -159,8 +159,8 @@ impl Log {
     ///
     /// # Errors
     /// The listpack is not a valid node, or its ids do not follow the existing ones.
-    pub fn push_node(&mut self, base: StreamId, listpack: Listpack) -> Result<(), Malformed> {
-        let (node, last) = Node::from_listpack(listpack, base)?;
+    pub fn push_node(&mut self, base: StreamId, listpack: &[u8]) -> Result<(), Malformed> {
+        let (node, last) = Node::from_bytes(listpack, base)?;
         if self.tree.len() > 0 && base <= self.last_id {
             return Err(Malformed);
         }

@@ -12,7 +12,9 @@
 //! the layout: Redis 7.0 uses it in memory and in files.
 
 use super::stored::NodeRef;
-use shoal_formats::listpack::{At, ELEMENT_OVERHEAD_MAX_BYTES, Element, Listpack, MAX_BYTES, Malformed};
+use shoal_formats::listpack::{
+    At, CheckingIter, ELEMENT_OVERHEAD_MAX_BYTES, Element, Listpack, MAX_BYTES, Malformed,
+};
 use shoal_formats::stream_id::StreamId;
 use shoal_formats::thin_bytes::Pack;
 
@@ -63,10 +65,9 @@ impl Node {
     ///
     /// # Errors
     /// The listpack is not a valid node with this base. Its counts are wrong, or its ids do not ascend.
-    pub(super) fn from_listpack(listpack: Listpack, base: StreamId) -> Result<(Self, StreamId), Malformed> {
-        let node = Self(listpack);
-        let last = node.check(base).ok_or(Malformed)?;
-        Ok((node, last))
+    pub(super) fn from_bytes(bytes: &[u8], base: StreamId) -> Result<(Self, StreamId), Malformed> {
+        let (listpack, last) = Listpack::read_from_bytes(bytes, |elements| Self::check(elements, base))?;
+        Ok((Self(listpack), last))
     }
 
     /// Copies the listpack of another node.
@@ -205,12 +206,11 @@ impl Node {
     /// Checks the node. Returns the last id of an entry that is not deleted, or the base if all entries are
     /// deleted. Deleted entries may have greater ids than later entries, because XSETID can lower the last
     /// id.
-    fn check(&self, base: StreamId) -> Option<StreamId> {
-        let mut elements = self.0.iter();
-        let total = self.0.len();
+    #[inline(always)]
+    fn check(elements: &mut CheckingIter<'_>, base: StreamId) -> Option<StreamId> {
         let live = natural(elements.next())?;
         let deleted = natural(elements.next())?;
-        let master_fields = natural(elements.next()).filter(|&count| count < total)?;
+        let master_fields = natural(elements.next())?;
         for _ in 0..master_fields {
             elements.next()?;
         }
@@ -228,7 +228,7 @@ impl Node {
             let (words, own) = if flags as i64 & SAME_FIELDS != 0 {
                 (master_fields, ENTRY_ELEMENTS)
             } else {
-                let fields = natural(elements.next()).filter(|&count| count < total)?;
+                let fields = natural(elements.next())?;
                 (2 * fields, ENTRY_ELEMENTS + 1)
             };
             for _ in 0..words {
@@ -252,6 +252,7 @@ impl Node {
     }
 }
 
+#[inline(always)]
 fn integer(element: Option<Element<'_>>) -> Option<i64> {
     match element? {
         Element::Integer(integer) => Some(integer),
@@ -259,6 +260,7 @@ fn integer(element: Option<Element<'_>>) -> Option<i64> {
     }
 }
 
+#[inline(always)]
 fn natural(element: Option<Element<'_>>) -> Option<usize> {
     usize::try_from(integer(element)?).ok()
 }

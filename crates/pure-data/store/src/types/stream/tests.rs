@@ -35,8 +35,7 @@ fn check(log: &Log, model: &Model, rng: &mut Rng) {
 fn reloaded(log: &Log) -> Log {
     let mut copy = Log::default();
     for (base, node) in log.nodes() {
-        let listpack = Listpack::from_bytes(&node).expect("a listpack");
-        copy.push_node(base, listpack).expect("a node");
+        copy.push_node(base, &node).expect("a node");
     }
     copy.complete(log.len(), log.last_id(), Some(log.history())).expect("it is complete");
     copy
@@ -151,7 +150,7 @@ const SOUND: &[&str] = &[
 
 fn node_of(elements: &[&str], base: StreamId) -> Option<StreamId> {
     let listpack: Listpack = elements.iter().map(|text| text.as_bytes()).collect();
-    Node::from_listpack(listpack, base).ok().map(|(_, last)| last)
+    Node::from_bytes(listpack.as_bytes(), base).ok().map(|(_, last)| last)
 }
 
 #[test]
@@ -193,10 +192,10 @@ fn invalid_nodes_are_refused() {
 fn loaded_nodes_must_be_in_order() {
     let listpack: Listpack = SOUND.iter().map(|text| text.as_bytes()).collect();
     let mut log = Log::default();
-    log.push_node(StreamId::new(100, 5), listpack.clone()).unwrap();
-    let too_early = log.clone().push_node(StreamId::new(108, 5), listpack.clone());
+    log.push_node(StreamId::new(100, 5), listpack.as_bytes()).unwrap();
+    let too_early = log.clone().push_node(StreamId::new(108, 5), listpack.as_bytes());
     assert!(too_early.is_err(), "it begins with the last entry before");
-    log.push_node(StreamId::new(108, 6), listpack).unwrap();
+    log.push_node(StreamId::new(108, 6), listpack.as_bytes()).unwrap();
     let last = StreamId::new(116, 6);
     assert!(log.clone().complete(5, last, None).is_err(), "there are six entries");
     assert!(log.clone().complete(6, last.previous().unwrap(), None).is_err(), "the last id is too small");
@@ -219,8 +218,7 @@ fn damaged_nodes_are_refused_or_harmless() {
             bytes[at] = if rng.chance(1, 2) { rng.below(8) as u8 } else { rng.next_u64() as u8 };
         }
         let mut log = Log::default();
-        let pushed = Listpack::from_bytes(&bytes).and_then(|node| log.push_node(StreamId::new(100, 5), node));
-        if pushed.is_err() {
+        if log.push_node(StreamId::new(100, 5), &bytes).is_err() {
             continue;
         }
         accepted += 1;
