@@ -54,12 +54,14 @@ impl<'a> Cursor<'a> {
         Self { bytes: self.bytes, at }
     }
 
+    #[inline]
     pub(crate) fn byte(&mut self) -> Result<u8, Stop> {
         let byte = *self.bytes.get(self.at).ok_or(Stop::Incomplete)?;
         self.at += 1;
         Ok(byte)
     }
 
+    #[inline]
     pub(crate) fn take(&mut self, count: usize) -> Result<&'a [u8], Stop> {
         let end = self.at.checked_add(count).ok_or(Stop::Incomplete)?;
         let taken = self.bytes.get(self.at..end).ok_or(Stop::Incomplete)?;
@@ -67,6 +69,7 @@ impl<'a> Cursor<'a> {
         Ok(taken)
     }
 
+    #[inline]
     pub(crate) fn array<const N: usize>(&mut self) -> Result<[u8; N], Stop> {
         let taken = self.take(N)?;
         taken.try_into().map_err(|_| Stop::Incomplete)

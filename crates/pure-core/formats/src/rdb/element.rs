@@ -282,6 +282,33 @@ impl ElementReader {
         Self { layout, base_ms, phase }
     }
 
+    /// Reads all parts of a set, a sorted set or a hash without expiries from complete input. Does nothing
+    /// for other layouts. Such a part needs so little work that [`ElementReader::next`] would add a third.
+    #[inline]
+    pub(crate) fn visit_members<E: From<RdbProblem>>(
+        &mut self,
+        cursor: &mut Cursor<'_>,
+        [first, second]: &mut [Vec<u8>; 2],
+        mut visit: impl FnMut(&RdbElement<'_>) -> Result<(), E>,
+    ) -> Result<(), E> {
+        let Phase::Parts { left } = &mut self.phase else { return Ok(()) };
+        if !matches!(self.layout, ValueLayout::Set | ValueLayout::Hash | ValueLayout::SortedSet) {
+            return Ok(());
+        }
+        for _ in 0..std::mem::take(left) {
+            let member = read_text(cursor, first)?;
+            visit(&match self.layout {
+                ValueLayout::Hash => Element::Field { name: member, value: read_text(cursor, second)? },
+                ValueLayout::SortedSet => {
+                    let score = f64::from_le_bytes(cursor.array().map_err(Stop::into_problem)?);
+                    Element::Scored { member, score }
+                }
+                _ => Element::Member(member),
+            })?;
+        }
+        Ok(())
+    }
+
     /// Returns the next part, or `None` after the last one.
     /// If the bytes end too early, the reader keeps its position.
     pub(crate) fn next(
@@ -378,6 +405,13 @@ fn read_span(cursor: &mut Cursor<'_>) -> Result<Span, Stop> {
         }
         RawString::Integer(_) | RawString::Compressed { .. } => Span::Encoded { start },
     })
+}
+
+/// Reads a string from complete input.
+#[inline(always)]
+fn read_text<'a: 's, 's>(cursor: &mut Cursor<'a>, scratch: &'s mut Vec<u8>) -> Result<&'s [u8], RdbProblem> {
+    let string = read_string(cursor).map_err(Stop::into_problem)?;
+    string.text(scratch)
 }
 
 /// Decodes the strings of a part.

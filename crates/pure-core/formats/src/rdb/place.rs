@@ -1,9 +1,7 @@
 //! Positions of the strings in a record that was not returned yet.
 
-use super::RdbProblem;
 use super::cursor::{Cursor, Stop};
 use super::string::{RawString, read_string};
-use crate::lzf;
 
 /// The location of a string: a range of the buffer, or the scratch buffer with this number.
 /// A string that is stored as an integer has its value here.
@@ -27,10 +25,8 @@ impl StringLocation {
                 let end = cursor.position();
                 Self::Buffer { start: end - bytes.len(), end }
             }
-            RawString::Compressed { bytes, length } => {
-                scratch[part].clear();
-                lzf::decompress(bytes, length, &mut scratch[part])
-                    .map_err(|_| RdbProblem::MalformedString)?;
+            compressed @ RawString::Compressed { .. } => {
+                compressed.text(&mut scratch[part])?;
                 Self::Scratch(part)
             }
         })
@@ -44,8 +40,7 @@ impl StringLocation {
     ) -> Result<Self, Stop> {
         let place = Self::of_string(cursor, scratch, part)?;
         if let Self::Integer(integer) = place {
-            scratch[part].clear();
-            scratch[part].extend_from_slice(itoa::Buffer::new().format(integer).as_bytes());
+            RawString::Integer(integer).text(&mut scratch[part])?;
             return Ok(Self::Scratch(part));
         }
         Ok(place)

@@ -166,6 +166,25 @@ pub(crate) enum RawString<'a> {
     Compressed { bytes: &'a [u8], length: usize },
 }
 
+impl<'a> RawString<'a> {
+    /// The bytes of the string. An encoded string replaces the content of `scratch`.
+    #[inline(always)]
+    pub(crate) fn text(self, scratch: &'a mut Vec<u8>) -> Result<&'a [u8], RdbProblem> {
+        match self {
+            Self::Plain(bytes) => return Ok(bytes),
+            Self::Integer(integer) => {
+                scratch.clear();
+                scratch.extend_from_slice(itoa::Buffer::new().format(integer).as_bytes());
+            }
+            Self::Compressed { bytes, length } => {
+                scratch.clear();
+                lzf::decompress(bytes, length, scratch).map_err(|_| RdbProblem::MalformedString)?;
+            }
+        }
+        Ok(scratch)
+    }
+}
+
 #[inline(always)]
 pub(crate) fn read_string<'a>(cursor: &mut Cursor<'a>) -> Result<RawString<'a>, Stop> {
     match read_length_or_encoding(cursor)? {

@@ -100,6 +100,27 @@ impl<'a> ValueReader<'a> {
         }
     }
 
+    /// Passes the remaining parts to `visit`, after [`ValueEvent::Open`].
+    /// This is faster than a loop over [`ValueReader::next`].
+    ///
+    /// # Errors
+    /// Those of [`ValueReader::next`] and of `visit`.
+    #[inline]
+    pub fn visit_elements<E: From<RdbProblem>>(
+        mut self,
+        mut visit: impl FnMut(&RdbElement<'_>) -> Result<(), E>,
+    ) -> Result<(), E> {
+        if let State::Elements(reader) = &mut self.state {
+            let mut cursor = Cursor::new(self.bytes, self.at);
+            reader.visit_members(&mut cursor, &mut self.scratch, &mut visit)?;
+            self.at = cursor.position();
+        }
+        while let Some(ValueEvent::Element(element)) = self.next()? {
+            visit(&element)?;
+        }
+        Ok(())
+    }
+
     fn value(&mut self, layout: ValueLayout, mut cursor: Cursor<'_>) -> Result<RdbValue<'_>, RdbProblem> {
         skip_to_packed(layout, &mut cursor).map_err(|stop| stop.into_problem())?;
         let place = if layout == ValueLayout::String {
@@ -121,5 +142,39 @@ pub(crate) fn value_of(layout: ValueLayout, place: StringLocation, bytes: &[u8])
         }
         (ValueLayout::String, _) => RdbValue::String(RdbString::Bytes(bytes)),
         _ => RdbValue::Packed { layout, bytes },
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::string::write_string;
+    use super::*;
+    use crate::lzf::Compressor;
+    use proptest::prelude::*;
+
+    proptest! {
+        #[test]
+        fn a_visit_gets_the_same_parts_as_single_steps(
+            layout in prop::sample::select(vec![ValueLayout::Set, ValueLayout::Hash, ValueLayout::SortedSet]),
+            count in 0u8..6,
+            texts in prop::collection::vec("[0-9]{1,11}|a{0,40}|[a-z]{7}", 0..12),
+            missing_bytes in 0usize..3,
+        ) {
+            let mut bytes = vec![layout.byte(), count];
+            for text in texts {
+                write_string(RdbString::Bytes(text.as_bytes()), Some(&mut Compressor::new()), &mut bytes);
+                if layout == ValueLayout::SortedSet {
+                    bytes.extend((text.len() as f64).to_le_bytes());
+                }
+            }
+            bytes.truncate((bytes.len() - missing_bytes).max(2));
+            let [mut plain, mut fast] = [(); 2].map(|()| ValueReader::new(&bytes, 11));
+            prop_assert_eq!(plain.next(), fast.next());
+            let result = fast.visit_elements(|element| {
+                assert_eq!(plain.next(), Ok(Some(ValueEvent::Element(*element))));
+                Ok(())
+            });
+            prop_assert_eq!(result.map(|()| Some(ValueEvent::Close)), plain.next());
+        }
     }
 }

@@ -127,8 +127,6 @@ pub fn read_value<R>(
         ValueEvent::Open { layout, count } => Builder::new(layout, count, options),
         ValueEvent::Element(_) | ValueEvent::Close => return Err(ENDS_EARLY),
     };
-    while let Some(ValueEvent::Element(element)) = reader.next()? {
-        builder.element(&element)?;
-    }
+    reader.visit_elements(|element| builder.element(element))?;
     Ok(use_value(NewValue::Object(builder.finish()?)))
 }
