@@ -27,6 +27,8 @@ const MATCH_PIECE_BYTES: usize = 3;
 /// The table grows with the longest text, within these limits.
 const HASH_BITS_MIN: u32 = 10;
 const HASH_BITS_MAX: u32 = 13;
+/// The number of positions that a step of the search tries.
+const STEP_POSITIONS: usize = 4;
 /// After this many positions without a match, a step of the search skips one position for every
 /// `SKIPPED_SHARE` further ones, but at most `SKIPPED_MAX`. So short texts have the same compressed form as
 /// in Redis, mostly.
@@ -87,64 +89,89 @@ fn write_pieces<'a>(input: &'a [u8], places: &mut [u16], limit: usize, output: &
     let mut pieces = [0; COLLECTED_BYTES + 2 * COPY_BYTES];
     let mut filled = 0;
     let mut done = 0;
-    while let Some((at, distance)) = next_match(input, done.max(1), places) {
+    replace_place(places, word_at(input, 0), 0);
+    let mut next = next_match(input, 1, places);
+    while let Some(found) = next {
+        let Match { at, offset, word, difference } = found;
         let count = at - done;
-        match input[done..].first_chunk::<COPY_BYTES>() {
-            Some(literals) if count <= COPY_BYTES && filled < COLLECTED_BYTES => {
-                pieces[filled] = (count as u8).wrapping_sub(1);
-                pieces[filled + 1..][..COPY_BYTES].copy_from_slice(literals);
-                filled += count + usize::from(count > 0);
-            }
-            _ => {
-                output.extend_from_slice(&pieces[..std::mem::take(&mut filled)]);
-                if output.len() > limit {
-                    break;
+        if count > 0 || filled >= COLLECTED_BYTES {
+            match input[done..].first_chunk::<COPY_BYTES>() {
+                Some(literals) if count <= COPY_BYTES && filled < COLLECTED_BYTES => {
+                    pieces[filled] = count as u8 - 1;
+                    pieces[filled + 1..][..COPY_BYTES].copy_from_slice(literals);
+                    filled += count + 1;
                 }
-                write_literals(&input[done..at], output);
+                _ => {
+                    output.extend_from_slice(&pieces[..std::mem::take(&mut filled)]);
+                    if output.len() > limit {
+                        break;
+                    }
+                    write_literals(&input[done..at], output);
+                }
             }
         }
-        let length = match_length(&input[at - distance..], &input[at..]);
-        let high = ((distance - 1) >> 8) as u8;
-        let low = (distance - 1) as u8;
-        let (piece, size) = match length - 2 {
-            short @ ..7 => ([(short as u8) << 5 | high, low, 0], 2),
-            long => ([7 << 5 | high, (long - 7) as u8, low], MATCH_PIECE_BYTES),
-        };
-        pieces[filled..][..MATCH_PIECE_BYTES].copy_from_slice(&piece);
-        filled += size;
-        done = at + length;
+        // With this branch, the processor need not wait for the length of the shortest matches.
+        if difference as u32 != 0 {
+            filled += write_reference(offset, MATCH_MIN, &mut pieces[filled..]);
+            done = at + MATCH_MIN;
+            store_end(places, word >> 8, done);
+        } else {
+            let length = found.length(input);
+            filled += write_reference(offset, length, &mut pieces[filled..]);
+            done = at + length;
+            store_end(places, word_at(input, done - 2), done);
+        }
+        next = next_match(input, done, places);
     }
     output.extend_from_slice(&pieces[..filled]);
     &input[done..]
 }
 
-/// The position and the distance of the first match from `at` on, which is not 0.
-///
-/// Each step stores the two positions before `at`, which end the last match, and tries the next four.
-/// Far from the last match, the steps skip positions, so that a text that cannot be compressed costs little.
-#[inline]
-fn next_match(input: &[u8], mut at: usize, places: &mut [u16]) -> Option<(usize, usize)> {
-    let first = at;
-    let shift = 32 - places.len().ilog2();
-    loop {
-        let word = u64::from_be_bytes(match input.get(at.wrapping_sub(2)..).and_then(<[u8]>::first_chunk) {
-            Some(word) => *word,
-            None => {
-                std::array::from_fn(|index| input.get((at + index).wrapping_sub(2)).copied().unwrap_or(0))
+/// At least [`MATCH_MIN`] bytes that the text also has earlier.
+#[derive(Clone, Copy)]
+struct Match {
+    at: usize,
+    /// The distance to the earlier bytes, less one.
+    offset: usize,
+    /// The word at `at`.
+    word: u64,
+    /// The bits in which the earlier word differs.
+    difference: u64,
+}
+
+impl Match {
+    #[inline(always)]
+    fn length(self, input: &[u8]) -> usize {
+        let Self { at, offset, mut difference, .. } = self;
+        let longest = MATCH_MAX.min(input.len() - at);
+        let mut length = 0;
+        while length + WORD_BYTES < longest {
+            if difference != 0 {
+                return length + difference.trailing_zeros() as usize / 8;
             }
-        });
-        let bytes = |index: usize| (word >> (40 - 8 * index)) as u32 & 0xff_ffff;
-        let place = |index: usize| (bytes(index).wrapping_mul(0x9e37_79b1) >> shift) as usize;
-        places[place(0)] = at.wrapping_sub(2) as u16;
-        places[place(1)] = (at - 1) as u16;
-        for index in 2..6 {
+            length += WORD_BYTES;
+            difference = word_at(input, at + length) ^ word_at(input, at + length - offset - 1);
+        }
+        (length + difference.trailing_zeros() as usize / 8).min(longest)
+    }
+}
+
+/// The first match from `at` on, which is not 0.
+/// Far from the last match, the search skips positions, so that an incompressible text costs little.
+#[inline(always)]
+fn next_match(input: &[u8], mut at: usize, places: &mut [u16]) -> Option<Match> {
+    let first = at;
+    loop {
+        for _ in 0..STEP_POSITIONS {
             if at + MATCH_MIN > input.len() {
                 return None;
             }
-            let before = usize::from(std::mem::replace(&mut places[place(index)], at as u16));
-            let from = (at - 1).saturating_sub((at - 1).wrapping_sub(before) % DISTANCE_MAX);
-            if u32::from_be_bytes(*input[from..].first_chunk()?) >> 8 == bytes(index) {
-                return Some((at, at - from));
+            let word = word_at(input, at);
+            let before = replace_place(places, word, at);
+            let offset = ((at - 1).wrapping_sub(before) % DISTANCE_MAX).min(at - 1);
+            let difference = word ^ word_at(input, at - 1 - offset);
+            if difference & 0xff_ffff == 0 {
+                return Some(Match { at, offset, word, difference });
             }
             at += 1;
         }
@@ -152,24 +179,49 @@ fn next_match(input: &[u8], mut at: usize, places: &mut [u16]) -> Option<(usize,
     }
 }
 
-/// The length of a match. `earlier` is the longer slice.
-#[inline]
-fn match_length(earlier: &[u8], later: &[u8]) -> usize {
-    // With this branch, the processor need not wait for the length of most matches.
-    if earlier.get(MATCH_MIN) != later.get(MATCH_MIN) {
-        return MATCH_MIN;
+/// Stores the position of the first three bytes of a word, and returns the position that was stored before.
+/// The length of `places` is a power of two.
+#[inline(always)]
+fn replace_place(places: &mut [u16], word: u64, at: usize) -> usize {
+    // The shift of the factor removes the fourth byte.
+    let hash = (word as u32).wrapping_mul(0x9e37_79b1 << 8) >> (u32::BITS - HASH_BITS_MAX);
+    std::mem::replace(&mut places[hash as usize & (places.len() - 1)], at as u16).into()
+}
+
+/// Stores the two positions before the end of a match. `word` begins at the first of them.
+#[inline(always)]
+fn store_end(places: &mut [u16], word: u64, end: usize) {
+    replace_place(places, word, end - 2);
+    replace_place(places, word >> 8, end - 1);
+}
+
+/// The bytes from `at` on as a little-endian number. Bytes after the end are zero.
+#[inline(always)]
+fn word_at(input: &[u8], at: usize) -> u64 {
+    match input.get(at..at + WORD_BYTES).and_then(<[u8]>::first_chunk) {
+        Some(word) => u64::from_le_bytes(*word),
+        None => partial_word_at(input, at),
     }
-    let mut length = MATCH_MIN + 1;
-    let longest = MATCH_MAX.min(later.len());
-    while let (Some(left), Some(right)) =
-        (earlier[length..].first_chunk(), later[length..longest].first_chunk())
-    {
-        match u64::from_le_bytes(*left) ^ u64::from_le_bytes(*right) {
-            0 => length += 8,
-            difference => return length + difference.trailing_zeros() as usize / 8,
-        }
+}
+
+#[cold]
+fn partial_word_at(input: &[u8], at: usize) -> u64 {
+    match input.last_chunk() {
+        Some(word) => u64::from_le_bytes(*word).unbounded_shr(8 * (at + WORD_BYTES - input.len()) as u32),
+        None => input[at..].iter().rev().fold(0, |word, byte| word << 8 | u64::from(*byte)),
     }
-    (length..longest).find(|&at| earlier[at] != later[at]).unwrap_or(longest)
+}
+
+/// Returns the size of the piece.
+#[inline(always)]
+fn write_reference(offset: usize, length: usize, room: &mut [u8]) -> usize {
+    let [high, low] = (offset as u16).to_be_bytes();
+    let (piece, size) = match length - 2 {
+        short @ ..7 => ([(short as u8) << 5 | high, low, 0], 2),
+        long => ([7 << 5 | high, (long - 7) as u8, low], MATCH_PIECE_BYTES),
+    };
+    room[..MATCH_PIECE_BYTES].copy_from_slice(&piece);
+    size
 }
 
 fn write_literals(bytes: &[u8], output: &mut Vec<u8>) {
@@ -305,7 +357,40 @@ mod tests {
         }
     }
 
+    /// The plain way to decompress, byte by byte.
+    fn expand(mut input: &[u8]) -> Vec<u8> {
+        let mut text = Vec::new();
+        while !input.is_empty() {
+            let mut next = || usize::from(*input.split_off_first().unwrap());
+            let control = next();
+            if control < LITERAL_MAX {
+                (0..=control).for_each(|_| text.push(next() as u8));
+                continue;
+            }
+            let length = 2 + (control >> 5) + if control >> 5 == 7 { next() } else { 0 };
+            let distance = ((control & 0x1f) << 8 | next()) + 1;
+            (0..length).for_each(|_| text.push(text[text.len() - distance]));
+        }
+        text
+    }
+
     proptest! {
+        /// Zeros matter, because the compressor also reads zeros after the end of a text.
+        #[test]
+        fn a_plain_reader_gets_the_text(
+            runs in prop::collection::vec((0u8..3, 0usize..9), 0..200),
+            long in 0usize..600,
+        ) {
+            let run = |&(byte, length)| vec![byte; if length == 8 { long } else { length }];
+            let text: Vec<u8> = runs.iter().flat_map(run).collect();
+            let mut compressor = Compressor::new();
+            for end in (0..text.len().min(20)).chain([text.len()]) {
+                let mut compressed = Vec::new();
+                prop_assert!(compressor.compress(&text[..end], 2 * end, &mut compressed));
+                prop_assert_eq!(expand(&compressed), &text[..end]);
+            }
+        }
+
         #[test]
         fn any_text_comes_back(texts in prop::collection::vec(prop::collection::vec(0u8..4, 0..600), 1..5)) {
             let mut compressor = Compressor::new();
