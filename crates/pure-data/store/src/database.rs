@@ -322,6 +322,10 @@ impl Database {
         for (place, key) in places.iter_mut().zip(keys) {
             *place = self.compute(key);
             self.known.push(key, *place);
+            if self.layout == Layout::Single {
+                // The entry of the directory arrives while the other keys are hashed.
+                self.prefetch_directory(*place);
+            }
             count += 1;
         }
         self.prefetch_entries(&places[..count]);

@@ -178,10 +178,11 @@ impl Bucket {
     fn tag_matches(&self, tag: u8) -> u64 {
         const LOW: u64 = 0x0101_0101_0101_0101;
         const HIGH: u64 = 0x8080_8080_8080_8080;
-        /// The eighth byte holds the marks, not a tag.
+        /// The eighth byte holds the marks, not a tag. With it, one load reads all tags.
         const TAGS: u64 = 0x00ff_ffff_ffff_ffff;
         let [a, b, c, d, e, f, g] = self.tags;
-        let difference = u64::from_le_bytes([a, b, c, d, e, f, g, 0]) ^ LOW.wrapping_mul(u64::from(tag));
+        let difference =
+            u64::from_le_bytes([a, b, c, d, e, f, g, self.marks]) ^ LOW.wrapping_mul(u64::from(tag));
         difference.wrapping_sub(LOW) & !difference & HIGH & TAGS
     }
 
@@ -213,7 +214,9 @@ impl Bucket {
     /// The first empty slot.
     #[inline]
     pub fn vacant_slot(&self) -> Option<u8> {
-        self.slots.iter().position(|slot| slot.is_null()).map(|slot| slot as u8)
+        // A search that stops early would have a branch that the processor cannot predict.
+        let vacant = self.slots.iter().rev().fold(0_u32, |bits, slot| bits << 1 | u32::from(slot.is_null()));
+        (vacant != 0).then_some(vacant.trailing_zeros() as u8)
     }
 
     #[inline]
@@ -222,20 +225,26 @@ impl Bucket {
     }
 
     /// Puts an item with its hash bits into an empty slot.
+    #[inline]
     pub fn put(&mut self, slot: u8, fingerprint: u32, pointer: NonNull<u8>, marked: bool) {
-        debug_assert!(!self.is_occupied(slot));
+        debug_assert!(!self.is_occupied(slot) && !self.is_marked(slot));
         self.tags[usize::from(slot)] = fingerprint as u8;
         self.slots[usize::from(slot)] = tagged(pointer, (fingerprint >> 8) as u16);
-        self.set_mark(slot, marked);
+        self.marks |= u8::from(marked) << slot;
     }
 
-    /// Removes and returns the content of a slot: hash bits, pointer and mark.
+    /// The content of a slot: hash bits, pointer and mark.
+    #[inline]
+    pub fn content(&self, slot: u8) -> Option<(u32, NonNull<u8>, bool)> {
+        Some((self.fingerprint(slot), untagged(self.slots[usize::from(slot)])?, self.is_marked(slot)))
+    }
+
+    /// Removes and returns the content of a slot.
     pub fn take(&mut self, slot: u8) -> Option<(u32, NonNull<u8>, bool)> {
-        let fingerprint = self.fingerprint(slot);
-        let marked = self.is_marked(slot);
-        let pointer = untagged(std::mem::replace(&mut self.slots[usize::from(slot)], std::ptr::null_mut()))?;
+        let content = self.content(slot)?;
+        self.slots[usize::from(slot)] = std::ptr::null_mut();
         self.set_mark(slot, false);
-        Some((fingerprint, pointer, marked))
+        Some(content)
     }
 
     /// Replaces the pointer in an occupied slot and returns the old one. Keeps the hash bits and the mark.

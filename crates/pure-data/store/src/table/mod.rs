@@ -220,7 +220,10 @@ impl<T: Item> Table<T> {
         if let (Some(shortcut), Some(place)) = (self.directory.shortcut(hash), self.directory.place(hash)) {
             shortcut.prefetch_bucket(hash);
             if let Some(segment) = self.segments.get(place as usize) {
-                prefetch(std::ptr::from_ref(segment).cast());
+                // The fields of a segment can lie in two cache lines.
+                let start = std::ptr::from_ref(segment).cast::<u8>();
+                prefetch(start);
+                prefetch(start.wrapping_add(size_of::<Segment<T>>() - 1));
             }
         }
     }
@@ -234,11 +237,10 @@ impl<T: Item> Table<T> {
         }
     }
 
-    /// Prefetches the items with these hashes, in three steps.
+    /// Prefetches the items with these hashes, after [`Table::prefetch_directory`].
     /// Each step reads what the last one has prefetched.
     #[inline]
     pub fn prefetch_hashes(&self, hashes: impl Iterator<Item = u64> + Clone) {
-        hashes.clone().for_each(|hash| self.prefetch_directory(hash));
         hashes.clone().for_each(|hash| self.prefetch_bucket(hash));
         hashes.for_each(|hash| self.prefetch_item(hash));
     }

@@ -17,8 +17,9 @@ use std::ptr::NonNull;
 /// The possible numbers of buckets in a segment. Multiplied by 64 bytes, they are size classes of the
 /// allocator.
 const SIZES: [u8; 16] = [1, 2, 3, 4, 5, 6, 7, 8, 10, 12, 14, 16, 20, 24, 28, 32];
+const MAX_BUCKETS: usize = SIZES[SIZES.len() - 1] as usize;
 /// The number of slots in the largest segment.
-pub const MAX_SLOTS: usize = SIZES[SIZES.len() - 1] as usize * SLOTS;
+pub const MAX_SLOTS: usize = MAX_BUCKETS * SLOTS;
 /// A segment of `n` slots is full with `n - n / FREE_SHARE` items.
 const FREE_SHARE: usize = 16;
 /// The number of hash bits that the tag and the pointer of an item keep.
@@ -348,15 +349,11 @@ impl<T: Item> Segment<T> {
         self.assert_unshared();
         let fingerprint = self.fingerprint(hash);
         self.count += 1;
-        self.place(fingerprint, item.into_pointer(), false)
-    }
-
-    fn place(&mut self, fingerprint: u32, pointer: NonNull<u8>, marked: bool) -> (u8, u8) {
         let mut index = self.home(fingerprint);
         loop {
             let bucket = &mut self.buckets[index];
             if let Some(slot) = bucket.vacant_slot() {
-                bucket.put(slot, fingerprint, pointer, marked);
+                bucket.put(slot, fingerprint, item.into_pointer(), false);
                 return (index as u8, slot);
             }
             bucket.set_overflowed();
@@ -444,21 +441,19 @@ impl<T: Item> Segment<T> {
 
     fn resize(&mut self, size: usize) {
         self.assert_unshared();
-        let mut old = std::mem::replace(&mut self.buckets, Buckets::new(size));
+        self.buckets.iter().for_each(|bucket| prefetch(std::ptr::from_ref(bucket).cast()));
+        let mut filling = Filling::new(self.depth(), size);
+        each_kept(&self.buckets, |kept| filling.place(kept));
+        self.buckets = filling.buckets;
         self.removed = 0;
-        take_all(&mut old, |fingerprint, pointer, marked| {
-            self.place(fingerprint, pointer, marked);
-        });
     }
 
     /// Moves the upper half of the range into a new segment.
     pub fn split(&mut self, hasher: &Hasher) -> Self {
         self.assert_unshared();
         let half = 1 << (FINGERPRINT_BITS - 1 - (self.depth() - self.window()));
-        let mut parts: [Vec<Kept>; 2] = [Vec::new(), Vec::new()];
-        take_all(&mut self.buckets, |fingerprint, pointer, marked| {
-            parts[usize::from(fingerprint & half != 0)].push((fingerprint, pointer, marked));
-        });
+        let mut parts: [Vec<Kept>; 2] = std::array::from_fn(|_| Vec::with_capacity(self.count.into()));
+        self.take_all(|kept @ (fingerprint, ..)| parts[usize::from(fingerprint & half != 0)].push(kept));
         let [low, high] = parts;
         let mut upper = Self::with_buckets(self.start() | 1 << (63 - self.depth()), self.depth(), 0);
         upper.earliest = self.earliest;
@@ -472,9 +467,8 @@ impl<T: Item> Segment<T> {
         self.assert_unshared();
         upper.assert_unshared();
         let mut all = Vec::with_capacity(usize::from(self.count + upper.count));
-        for buckets in [&mut self.buckets, &mut upper.buckets] {
-            take_all(buckets, |fingerprint, pointer, marked| all.push((fingerprint, pointer, marked)));
-        }
+        self.take_all(|kept| all.push(kept));
+        upper.take_all(|kept| all.push(kept));
         self.earliest = self.earliest.min(upper.earliest);
         self.refill(self.depth() - 1, all, hasher);
     }
@@ -484,12 +478,18 @@ impl<T: Item> Segment<T> {
         usize::from(self.count) + usize::from(other.count) <= MERGE_BELOW
     }
 
-    /// Replaces the content by `items`. The old buckets are already empty.
+    /// Passes each item to `keep`, which then owns it. The segment has no buckets afterwards.
+    fn take_all(&mut self, keep: impl FnMut(Kept)) {
+        each_kept(&std::mem::replace(&mut self.buckets, Buckets::new(0)), keep);
+    }
+
+    /// Replaces the content by `items`. The old items have already left the segment.
     /// The hash bits of `items` still belong to the old depth.
     fn refill(&mut self, depth: u32, mut items: Vec<Kept>, hasher: &Hasher) {
         let window = self.window();
         self.depth = depth as u8;
         if self.window() != window {
+            items.iter().for_each(|(_, pointer, _)| prefetch(pointer.as_ptr()));
             for (fingerprint, pointer, _) in &mut items {
                 // SAFETY: the pointer came from a bucket of this segment, so it owns a `T`.
                 // `ManuallyDrop` leaves the ownership with `items`.
@@ -497,16 +497,15 @@ impl<T: Item> Segment<T> {
                 *fingerprint = self.fingerprint(hasher.hash(item.key()));
             }
         }
-        self.buckets = Buckets::new(size_for(items.len()));
         self.count = items.len() as u16;
         self.marked = items.iter().filter(|(_, _, marked)| *marked).count() as u16;
         self.removed = 0;
         if self.marked == 0 {
             self.earliest = NO_DEADLINE;
         }
-        for (fingerprint, pointer, marked) in items {
-            self.place(fingerprint, pointer, marked);
-        }
+        let mut filling = Filling::new(depth, size_for(items.len()));
+        items.into_iter().for_each(|kept| filling.place(kept));
+        self.buckets = filling.buckets;
     }
 
     /// Visits `count` items in the order of their hashes, starting at hash `from`. Also visits the next items
@@ -678,7 +677,7 @@ impl<T: Item> Drop for Segment<T> {
         }
         // Each item reads its size before it is freed.
         self.each_address(prefetch);
-        take_all(&mut self.buckets, |_, pointer, _| {
+        self.take_all(|(_, pointer, _)| {
             // SAFETY: the bucket held a `T` and does not own it any more.
             drop(unsafe { T::from_pointer(pointer) });
         });
@@ -688,12 +687,40 @@ impl<T: Item> Drop for Segment<T> {
 /// An item outside its bucket: hash bits, pointer and mark.
 type Kept = (u32, NonNull<u8>, bool);
 
-/// Empties the buckets and passes each item to `keep`.
-fn take_all(buckets: &mut [Bucket], mut keep: impl FnMut(u32, NonNull<u8>, bool)) {
+/// New buckets that get all items of a segment. A growing table moves each item about six times, so the
+/// free slots are counted and not searched.
+struct Filling {
+    buckets: Buckets,
+    depth: u32,
+    used_slots: [u8; MAX_BUCKETS],
+}
+
+impl Filling {
+    fn new(depth: u32, size: usize) -> Self {
+        Self { buckets: Buckets::new(size), depth, used_slots: [0; MAX_BUCKETS] }
+    }
+
+    /// The buckets must have a free slot.
+    #[inline(always)]
+    fn place(&mut self, (fingerprint, pointer, marked): Kept) {
+        let buckets = &mut *self.buckets;
+        let mut index = home(self.depth, buckets.len(), fingerprint);
+        while usize::from(self.used_slots[index]) >= SLOTS {
+            buckets[index].set_overflowed();
+            index = if index + 1 == buckets.len() { 0 } else { index + 1 };
+        }
+        let slot = self.used_slots[index];
+        self.used_slots[index] = slot + 1;
+        buckets[index].put(slot, fingerprint, pointer, marked);
+    }
+}
+
+#[inline(always)]
+fn each_kept(buckets: &[Bucket], mut visit: impl FnMut(Kept)) {
     for bucket in buckets {
         for slot in 0..SLOTS as u8 {
-            if let Some((fingerprint, pointer, marked)) = bucket.take(slot) {
-                keep(fingerprint, pointer, marked);
+            if let Some(kept) = bucket.content(slot) {
+                visit(kept);
             }
         }
     }
@@ -711,6 +738,6 @@ fn size_for(items: usize) -> usize {
     size.unwrap_or_else(|| {
         // No segment has more items than the largest size allows.
         // A split does not add items, and a merge joins only small halves.
-        usize::from(SIZES[SIZES.len() - 1])
+        MAX_BUCKETS
     })
 }
