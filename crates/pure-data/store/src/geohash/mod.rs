@@ -11,8 +11,10 @@
 //! Redis 7.0, so that scores and distances are equal to the last bit.
 
 mod search;
+mod sieve;
 
 pub use search::{Area, Shape, cells_to_search};
+pub use sieve::Sieve;
 
 /// The step of the finest grid: the number of bits per coordinate in a score.
 pub const STEP_MAX: u32 = 26;
@@ -88,6 +90,7 @@ impl Point {
     }
 
     /// The center of the cell of a score. Any number belongs to a cell.
+    #[inline]
     pub fn from_score(score: f64) -> Self {
         let (longitude, latitude) = Cell { bits: bits_of(score), step: STEP_MAX }.bounds();
         Self { longitude: longitude.middle(LONGITUDES), latitude: latitude.middle(LATITUDES) }
@@ -172,6 +175,7 @@ impl Cell {
     }
 
     /// The longitudes and latitudes of the cell.
+    #[inline]
     fn bounds(self) -> (Range, Range) {
         let bounds = |fixed: u32, range: Range| Range {
             min: range.value_of(fixed, self.step),
@@ -196,6 +200,12 @@ impl Cell {
             }
         };
         Self { bits: moved(LONGITUDE_BITS, east) | moved(LATITUDE_BITS, north), step: self.step }
+    }
+
+    /// The four cells of the next finer grid. `None` if there is none.
+    pub fn quarters(self) -> Option<[Self; 4]> {
+        let quarter = |low_bits| Self { bits: self.bits << 2 | low_bits, step: self.step + 1 };
+        if self.step < STEP_MAX { Some([0, 1, 2, 3].map(quarter)) } else { None }
     }
 
     /// The range of scores in the cell. The first bound is inclusive, the second is exclusive.

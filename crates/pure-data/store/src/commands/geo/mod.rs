@@ -1,6 +1,7 @@
 //! Geo commands. Places are members of sorted sets, with geohashes as scores.
 
 pub(super) mod add;
+mod matches;
 pub(super) mod position;
 pub(super) mod search;
 

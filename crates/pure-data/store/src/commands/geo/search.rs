@@ -1,17 +1,15 @@
 //! GEOSEARCH, GEOSEARCHSTORE, and the GEORADIUS commands that they replace.
 
+use super::matches::{self, AreaMatch, NEAREST_MAX, OverBudget};
 use super::{take_point, take_unit, write_distance, write_point};
 use crate::commands::{reply_with_element, sorted_set};
 use crate::context::{Change, EventClass, KeyContext};
 use crate::database::Found;
-use crate::geohash::{Area, Point, Shape, cells_to_search};
+use crate::geohash::{Area, Point, Shape};
 use crate::long_read::{many_elements, sets_aside};
 use crate::types::SortedSet;
 use crate::types::draft::Draft;
-use crate::types::sorted_set::{Interval, ScoreBound, ScoreRange};
-use shoal_formats::listpack::Element;
 use shoal_protocol::{Arguments, ErrorReply, Outcome, Reply, errors, number};
-use std::ops::Range;
 
 const UNKNOWN_MEMBER: ErrorReply = ErrorReply::new("ERR could not decode requested zset member");
 const RADIUS_NOT_A_NUMBER: ErrorReply = ErrorReply::new("ERR need numeric radius");
@@ -113,11 +111,9 @@ fn run(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>, form: For
         }
         None => match found {
             Some(found) => {
-                let set = context.keyspace.collection::<SortedSet>(context.database_index, found);
-                let is_large = crate::types::Collection::len(&*set) >= many_elements(context);
-                let candidates = if is_large { query.candidates(&set) } else { 0 };
-                if !sets_aside(context, candidates, [source]) {
-                    reply_with_places(context, found, &query);
+                let budget = many_elements(context);
+                if reply_with_places(context, found, &query, budget) == Err(OverBudget) {
+                    sets_aside(context, budget, [source]);
                 }
             }
             None => context.reply.array(0),
@@ -290,101 +286,50 @@ impl<'q> Query<'q> {
     }
 
     /// The places in the area, in the requested number and order.
-    fn places<'a>(&self, set: &'a SortedSet) -> Vec<AreaMatch<'a>> {
-        let Some(area) = self.area() else { return Vec::new() };
-        let enough = self.enough_matches();
-        let mut places = Vec::new();
-        let mut before = None;
-        // A listpack is decoded once for all cells.
-        let decoded: Option<Vec<_>> = set.as_listpack().map(|_| set.iter().collect());
-        for (index, cell) in cells_to_search(&area).enumerate() {
-            // As in Redis, the first cell after the center cell is always searched, even if it is the same
-            // cell.
-            if index > 1 && before == Some(cell) {
-                continue;
-            }
-            before = Some(cell);
-            let (first, end) = cell.scores();
-            if let Some(all) = &decoded {
-                let [start, end] =
-                    [first, end].map(|edge| all.partition_point(|(_, score)| *score < edge as f64));
-                find_among(all[start..end.max(start)].iter().copied(), &area, enough, &mut places);
-            } else {
-                find_among(set.range(indexes_between(set, first, end)), &area, enough, &mut places);
-            }
-            if places.len() >= enough {
-                break;
-            }
-        }
+    /// Fails if the search would read `budget` members.
+    fn places<'a>(&self, set: &'a SortedSet, budget: usize) -> Result<Vec<AreaMatch<'a>>, OverBudget> {
+        let Some(area) = self.area() else { return Ok(Vec::new()) };
+        let count = self.count.unwrap_or(usize::MAX);
         // With COUNT but without ANY, the nearest places come first by default.
         let is_limited = self.count.is_some() && !self.any;
         let order = self.order.or(is_limited.then_some(DistanceOrder::Nearest));
+        let wants_few_nearest = is_limited && order == Some(DistanceOrder::Nearest) && count <= NEAREST_MAX;
+        // A listpack would be read from its start for each cell.
+        if wants_few_nearest && set.as_listpack().is_none() {
+            return matches::nearest(set, &area, count, budget);
+        }
+        let mut places = matches::first(set, &area, if self.any { count } else { usize::MAX }, budget)?;
         match order {
             Some(DistanceOrder::Nearest) => places.sort_by(|a, b| a.distance_m.total_cmp(&b.distance_m)),
             Some(DistanceOrder::Farthest) => places.sort_by(|a, b| b.distance_m.total_cmp(&a.distance_m)),
             None => {}
         }
-        places.truncate(self.count.unwrap_or(usize::MAX));
-        places
-    }
-
-    /// The approximate number of members that the search must visit.
-    fn candidates(&self, set: &SortedSet) -> usize {
-        let Some(area) = self.area() else { return 0 };
-        let scores = cells_to_search(&area).map(|cell| cell.scores());
-        let in_cells: usize = scores.map(|(first, end)| indexes_between(set, first, end).len()).sum();
-        in_cells.min(self.enough_matches())
+        places.truncate(count);
+        Ok(places)
     }
 
     /// The area to search, if its center and its shape are known.
     fn area(&self) -> Option<Area> {
         Some(Area { center: self.center.flatten()?, shape: self.shape.clone()? })
     }
-
-    /// The number of matches after which the search stops. Only ANY lets it stop early.
-    fn enough_matches(&self) -> usize {
-        if self.any { self.count.unwrap_or(usize::MAX) } else { usize::MAX }
-    }
 }
 
-/// The indexes of the members of a cell.
-fn indexes_between(set: &SortedSet, first: u64, end: u64) -> Range<usize> {
-    let bound = |score: u64, exclusive| ScoreBound { score: score as f64, exclusive };
-    set.interval(&Interval::Score(ScoreRange { min: bound(first, false), max: bound(end, true) }), false, 0)
-}
-
-/// A member in the area.
-struct AreaMatch<'a> {
-    member: Element<'a>,
-    score: f64,
-    point: Point,
-    distance_m: f64,
-}
-
-fn find_among<'a>(
-    members: impl Iterator<Item = (Element<'a>, f64)>,
-    area: &Area,
-    enough: usize,
-    places: &mut Vec<AreaMatch<'a>>,
-) {
-    for (member, score) in members {
-        let point = Point::from_score(score);
-        if let Some(distance_m) = area.distance_m(point) {
-            places.push(AreaMatch { member, score, point, distance_m });
-            if places.len() >= enough {
-                return;
-            }
-        }
-    }
-}
-
-fn reply_with_places(context: &mut KeyContext<'_, '_>, found: Found, query: &Query<'_>) {
+/// Writes no reply if it fails.
+fn reply_with_places(
+    context: &mut KeyContext<'_, '_>,
+    found: Found,
+    query: &Query<'_>,
+    budget: usize,
+) -> Result<(), OverBudget> {
     let set = context.keyspace.collection::<SortedSet>(context.database_index, found);
-    let places = query.places(&set);
+    // A small set is never worth another thread.
+    let is_large = crate::types::Collection::len(&*set) >= budget;
+    let places = query.places(&set, if is_large { budget } else { usize::MAX })?;
     context.reply.array(places.len());
     for place in &places {
         write_place(context.reply, place, query);
     }
+    Ok(())
 }
 
 fn write_place(reply: &mut Reply<'_>, place: &AreaMatch<'_>, query: &Query<'_>) {
@@ -411,7 +356,7 @@ fn collect(context: &KeyContext<'_, '_>, found: Found, query: &Query<'_>) -> Sor
     let set = context.keyspace.collection::<SortedSet>(context.database_index, found);
     let mut draft = Draft::with_capacity(0, settings.hasher);
     // A large area can have a cell twice, and with it its places.
-    for place in query.places(&set) {
+    for place in query.places(&set, usize::MAX).expect("no set is that large") {
         let score = if query.store_distance { place.distance_m / query.unit_m } else { place.score };
         draft.insert(place.member, score, |_, score| score);
     }

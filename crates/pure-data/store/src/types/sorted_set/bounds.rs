@@ -132,6 +132,7 @@ pub struct Edge<'a> {
 }
 
 impl Target for Edge<'_> {
+    #[inline]
     fn score(&self) -> Option<f64> {
         match (self.interval, self.is_end) {
             (Interval::Score(range), false) => Some(range.min.score),
@@ -140,6 +141,7 @@ impl Target for Edge<'_> {
         }
     }
 
+    #[inline]
     fn is_behind(&self, link: &Link) -> bool {
         match (self.interval, self.is_end) {
             (Interval::Score(range), false) => !range.min.is_reached_by(link.score()),

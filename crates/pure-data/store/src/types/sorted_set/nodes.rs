@@ -21,6 +21,7 @@
 use super::scored::Link;
 use crate::mover::Mover;
 use crate::sharing::{Contents, Part};
+use crate::table::{CACHE_LINE_BYTES, prefetch};
 use arrayvec::ArrayVec;
 use shoal_protocol::size_class;
 use std::cmp::Ordering;
@@ -340,7 +341,10 @@ impl Node {
         let mut count = 0;
         loop {
             match node {
-                Self::Leaf(leaf) => return count + leaf.position(target),
+                Self::Leaf(leaf) => {
+                    leaf.prefetch();
+                    return count + leaf.position(target);
+                }
                 Self::Inner(inner) => {
                     let index = inner.child_for(target);
                     count += inner.counts[..index].iter().sum::<usize>();
@@ -429,15 +433,23 @@ impl Leaf {
         &self.links
     }
 
+    /// Loads all parts at once. A search would wait for the prefixes, and then again for the links.
+    #[inline]
+    fn prefetch(&self) {
+        let start = std::ptr::from_ref(self).cast::<u8>();
+        (0..LEAF_BYTES).step_by(CACHE_LINE_BYTES).for_each(|offset| prefetch(start.wrapping_add(offset)));
+    }
+
     /// The number of elements before a place.
     #[inline]
     fn position(&self, target: &impl Target) -> usize {
         let (low, high) = match target.score() {
             Some(score) => {
                 let prefix = prefix_of(score);
-                let low = self.prefixes.iter().map(|other| usize::from(*other < prefix)).sum();
-                let high = self.prefixes.iter().map(|other| usize::from(*other <= prefix)).sum();
-                (low, high)
+                // Sums as narrow as the prefixes need the fewest vector instructions.
+                let low: u32 = self.prefixes.iter().map(|other| u32::from(*other < prefix)).sum();
+                let high: u32 = self.prefixes.iter().map(|other| u32::from(*other <= prefix)).sum();
+                (low as usize, high as usize)
             }
             None => (0, self.links.len()),
         };
