@@ -115,8 +115,8 @@ impl SnapshotThread {
     }
 
     pub fn write(&self, batch: Batch) {
-        let backlog = &mut self.state().backlog;
-        backlog.weight += batch.weight();
+        // The lock is released before the batch wakes the thread, which needs it for each chunk.
+        self.state().backlog.weight += batch.weight();
         // A thread that has ended has reported its failure.
         if let Some(sender) = &self.sender {
             let _ = sender.send(batch);
