@@ -2,7 +2,9 @@
 //! server.
 //!
 //! The probe sends `SET` every 200 µs. The other client loads in pipelines of 64.
+//! The CPU time is that of separate loads, without the probe and with short values.
 
+use super::loader::fill;
 use super::memory::{Values, load};
 use super::report::Row;
 use super::server::{KINDS, Server};
@@ -17,6 +19,9 @@ use std::time::{Duration, Instant};
 const PROBE_INTERVAL: Duration = Duration::from_micros(200);
 /// The number of loads for each server. The servers alternate.
 const ROUNDS: usize = 3;
+/// The limit for the CPU time of a load, relative to the best peer.
+const CPU_RATIO: f64 = 0.7;
+const SHORT_VALUE_BYTES: u64 = 16;
 
 /// The waits of the probe during one load, in microseconds.
 struct Waits {
@@ -24,7 +29,7 @@ struct Waits {
     longest_us: f64,
 }
 
-/// The 99.9th percentile and the longest wait of a SET.
+/// The 99.9th percentile and the longest wait of a SET, and the CPU time of the load.
 pub fn measure(binary: &str, size: Size) -> Outcome<Vec<Row>> {
     let mut rounds = <[Vec<Waits>; 3]>::default();
     for _ in 0..ROUNDS {
@@ -37,7 +42,25 @@ pub fn measure(binary: &str, size: Size) -> Outcome<Vec<Row>> {
         let name = format!("{title} while {:.0} M keys are loaded", size.load as f64 / 1e6);
         Row::against(name, "µs", ours, theirs, 1.0)
     };
-    Ok(vec![row("p99.9 of SET", |waits| waits.tail_us), row("the longest SET", |waits| waits.longest_us)])
+    Ok(vec![
+        row("p99.9 of SET", |waits| waits.tail_us),
+        row("the longest SET", |waits| waits.longest_us),
+        cpu_of_loading(binary, size.load)?,
+    ])
+}
+
+fn cpu_of_loading(binary: &str, keys: u64) -> Outcome<Row> {
+    let mut samples = <[Vec<f64>; 3]>::default();
+    for _ in 0..ROUNDS {
+        for (kind, samples) in KINDS.into_iter().zip(&mut samples) {
+            let server = Server::start(kind, binary)?;
+            let before = server.cpu();
+            fill(binary, &server, keys, SHORT_VALUE_BYTES)?;
+            samples.push(server.cpu().saturating_sub(before).as_secs_f64() * 1e6 / keys as f64);
+        }
+    }
+    let name = format!("loading {:.0} M small keys: CPU per key", keys as f64 / 1e6);
+    Ok(Row::of_rounds(name, "µs", samples, CPU_RATIO))
 }
 
 fn probe_while_loading(kind: Kind, binary: &str, keys: u64) -> Outcome<Waits> {

@@ -24,6 +24,7 @@ mod expiry;
 mod failover;
 mod forwarding;
 mod fragments;
+mod geo;
 mod grid;
 mod headline;
 pub mod hostile;
@@ -214,7 +215,7 @@ enum Measure {
     Both(fn(&str, &str, Size) -> Outcome<Vec<Row>>),
 }
 
-const PARTS: [(&str, Measure, Peers); 46] = [
+const PARTS: [(&str, Measure, Peers); 47] = [
     ("headline", Measure::One(headline::measure), NEWEST),
     ("speed", Measure::One(speed::measure), REDIS),
     ("types", Measure::One(types::measure), REDIS),
@@ -247,6 +248,7 @@ const PARTS: [(&str, Measure, Peers); 46] = [
     ("settings", Measure::One(settings::measure), NEWEST),
     ("workloads", Measure::One(workloads::measure), NEWEST),
     ("commands", Measure::One(sweep::measure), NEWEST),
+    ("geo", Measure::One(geo::measure), NEWEST),
     ("grid", Measure::One(grid::measure), NEWEST),
     ("expiry", Measure::One(expiry::measure), NEWEST),
     ("modules", Measure::One(modules::measure), NONE),

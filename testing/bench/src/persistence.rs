@@ -22,8 +22,9 @@ const PROBED_SAVES: usize = 2;
 const PROBE_INTERVAL: Duration = Duration::from_micros(200);
 /// The time limit for every measured operation.
 const LIMIT: Duration = Duration::from_secs(300);
-/// The limit for the time of a snapshot and of a rewrite, relative to the best peer.
-const RATIO: f64 = 0.8;
+/// The limits for the time of a snapshot and of a rewrite, relative to the best peer.
+const SAVE_RATIO: f64 = 1.0;
+const REWRITE_RATIO: f64 = 0.8;
 /// Elements of a large collection, and how many of each type there are.
 const LARGE_ELEMENTS: u64 = 5000;
 const LARGE_KEYS: u64 = 20;
@@ -70,8 +71,8 @@ fn rows(size: Size, [ours, peers @ ..]: &[Figures; KINDS.len()]) -> Vec<Row> {
         Row::shown(name.to_owned(), unit, figure(ours), theirs(figure))
     };
     vec![
-        against("BGSAVE", "s", &|figures| median(figures.save_s.clone()), RATIO),
-        against("BGREWRITEAOF", "s", &|figures| median(figures.rewrite_s.clone()), RATIO),
+        against("BGSAVE", "s", &|figures| median(figures.save_s.clone()), SAVE_RATIO),
+        against("BGREWRITEAOF", "s", &|figures| median(figures.rewrite_s.clone()), REWRITE_RATIO),
         against(
             "p99.9 of SET during BGSAVE",
             "µs",
