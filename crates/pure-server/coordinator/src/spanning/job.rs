@@ -419,63 +419,83 @@ impl Job {
         failure: Failure,
     ) -> State {
         let only_reads = run.programs.iter().all(Program::only_reads);
-        if !may_send_again(delivery_of(&failure), if only_reads { Effect::None } else { Effect::Possible }) {
+        let effect = if only_reads { Effect::None } else { Effect::Possible };
+        if !may_send_again(delivery_of(&failure), effect) {
             return self.end(node, OperationReply::Outage(&error_reply(&UNKNOWN)));
         }
 
-        let below = &mut node.below();
-        let now = below.now.monotonic;
         run.carrier.attempt.participants().for_each(|(_, slots)| self.locks.record_slots(slots));
-        let state = match failure {
-            // A client that has waited does not yield, because it has its own position among the blocked
-            // ones.
-            Failure::Reserved(peer) if !self.operations[0].has_waited && self.locks.may_yield() => {
-                self.locks.record_yield();
-                let slots = run.carrier.attempt.participants().find(|(other, _)| *other == peer);
-                let verb = Verb::Yield(slots.map(|(_, slots)| slots.clone()).unwrap_or_default());
-                let message = Message { id: run.carrier.attempt.id(), verb };
-                State::Errand(Errand::give_way(below, tools, self.owner(), peer, &message))
-            }
-            // A run also reports a wrong guess, or a script that needs all slots, as a conflict.
-            Failure::Conflict | Failure::Reserved(_) => {
-                self.locks.record_conflict(&run.slots);
-                for &site in run.programs.iter().flat_map(Program::wrong_guesses) {
-                    self.precautions.stop_guessing(site, &mut tools.interpreters.habits);
-                }
-                self.due_at(now)
-            }
-            // A slow Lua function may have kept this node silent for so long that the participants gave up.
-            // The next attempt asks them for more time, which older releases do not allow.
-            Failure::Temporary(_)
-                if all_keep_order(below.base) && self.precautions.expect_stall(run.stall_ms) =>
-            {
-                self.retries.record_own_failure(now);
-                self.due_at(now)
-            }
-            Failure::Temporary(error) => {
-                // The position of this client in the queue would keep elements from the other clients.
-                self.leave_queues(below, tools);
-                self.retry_later(node, run.began_at, &error)
-            }
-            Failure::WatchBroken => return self.end_with_null(node),
-            Failure::Refused(error)
-                if error.code() == ErrorCode::NeedsPartners && self.precautions.expect_partners() =>
-            {
-                self.due_at(now)
-            }
-            Failure::Refused(error) => return self.after_refusal(node, run, &error),
+        match failure {
+            Failure::Reserved(peer) if self.may_yield() => self.give_way(&mut node.below(), tools, run, peer),
+            Failure::Conflict | Failure::Reserved(_) => self.after_conflict(&mut node.below(), tools, run),
+            Failure::Temporary(error) => self.after_temporary_failure(node, tools, run, &error),
+            Failure::Refused(error) => self.after_refusal(node, run, &error),
+            Failure::WatchBroken => self.end_with_null(node),
             // The attempt only reads, so it can run again even if it was committed.
             Failure::Unknown | Failure::RepliesLost => {
+                node.below().stats_mut().span_retries += 1;
                 self.retry_later(node, run.began_at, UNKNOWN.as_bytes())
             }
-        };
-        node.below().stats_mut().span_retries += 1;
-        state
+        }
     }
 
+    /// A client that has waited does not yield, because it has its own position among the blocked ones.
+    fn may_yield(&self) -> bool {
+        !self.operations[0].has_waited && self.locks.may_yield()
+    }
+
+    /// Lets the blocked client go first for which `peer` has reserved a slot. The next attempt follows then.
+    fn give_way(&mut self, below: &mut Below<'_>, tools: &mut Tools, run: &Run, peer: Peer) -> State {
+        below.stats_mut().span_retries += 1;
+        self.locks.record_yield();
+        let slots = run.carrier.attempt.participants().find(|(other, _)| *other == peer);
+        let verb = Verb::Yield(slots.map(|(_, slots)| slots.clone()).unwrap_or_default());
+        let message = Message { id: run.carrier.attempt.id(), verb };
+        State::Errand(Errand::give_way(below, tools, self.owner(), peer, &message))
+    }
+
+    /// The next attempt begins at once, and waits for its locks. A run also reports a wrong guess, or a script
+    /// that needs all slots, as a conflict.
+    fn after_conflict(&mut self, below: &mut Below<'_>, tools: &mut Tools, run: &Run) -> State {
+        below.stats_mut().span_retries += 1;
+        self.locks.record_conflict(&run.slots);
+        for &site in run.programs.iter().flat_map(Program::wrong_guesses) {
+            self.precautions.stop_guessing(site, &mut tools.interpreters.habits);
+        }
+        self.due_at(below.now.monotonic)
+    }
+
+    /// The next attempt begins after a pause, unless this node has caused the failure itself.
+    fn after_temporary_failure(
+        &mut self,
+        node: &mut dyn Surroundings,
+        tools: &mut Tools,
+        run: &Run,
+        error: &CodedError,
+    ) -> State {
+        let below = &mut node.below();
+        let now = below.now.monotonic;
+        below.stats_mut().span_retries += 1;
+        // A slow Lua function may have kept this node silent for so long that the participants gave up.
+        // The next attempt asks them for more time, which older releases do not allow.
+        let asks_for_more_time = all_keep_order(below.base) && self.precautions.expect_stall(run.stall_ms);
+        if asks_for_more_time {
+            self.retries.record_own_failure(now);
+            return self.due_at(now);
+        }
+        // The position of this client in the queue would keep elements from the other clients.
+        self.leave_queues(below, tools);
+        self.retry_later(node, run.began_at, error)
+    }
+
+    /// A refusal is usually final. A command that needs partners gets an attempt that plans for them.
     /// If one script is refused, the other scripts of its attempt run again.
     /// A script that lacks memory runs again too, and finds a full server.
     fn after_refusal(&mut self, node: &mut dyn Surroundings, run: &Run, error: &CodedError) -> State {
+        if error.code() == ErrorCode::NeedsPartners && self.precautions.expect_partners() {
+            node.below().stats_mut().span_retries += 1;
+            return self.due_at(node.below().now.monotonic);
+        }
         let Some(index) = run.running_script() else {
             self.operations.iter().for_each(|operation| refuse(node, operation, error));
             return State::Ended;
