@@ -244,6 +244,7 @@ impl Forwarding {
         let has_keys = matches!(route, Route::Keys | Route::Split(_)) && !self.relay.is_collecting(client);
         let session = if has_keys { below.session(client) } else { None };
         let slot = session.and_then(|session| router.slot(below.base, session, command, request));
+        let slot = if self.is_sent_in_parts(below.base, &call, command) { None } else { slot };
         let facts = self.facts(below.base, arrival, &call, command, slot);
         if let Some(wait) = waits::find(&facts) {
             return Placement::Elsewhere(self.defer(below, client, wait));
@@ -258,7 +259,7 @@ impl Forwarding {
         }
     }
 
-    /// Gives a request that need not wait to its part. `slot` is that of its first key.
+    /// Gives a request that need not wait to its part. `slot` is that of its first key, unless it is split.
     fn pass_on(
         &mut self,
         below: &mut Below<'_, impl Base + ?Sized>,

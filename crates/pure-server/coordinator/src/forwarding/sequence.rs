@@ -26,7 +26,7 @@ impl Forwarding {
             })
     }
 
-    /// Describes a request that has passed its checks. `slot` is that of its first key.
+    /// Describes a request that has passed its checks. `slot` is that of its first key, unless it is split.
     pub(super) fn facts(
         &mut self,
         base: &mut (impl Base + ?Sized),

@@ -390,6 +390,18 @@ impl Forwarding {
         Some(if is_watch { OperationKind::Watch } else { OperationKind::Command })
     }
 
+    /// Whether the relay splits a request among several slots. Its first key then does not show where it goes.
+    pub(super) fn is_sent_in_parts(
+        &self,
+        base: &(impl Base + ?Sized),
+        call: &Call<'_>,
+        command: &Command,
+    ) -> bool {
+        matches!(call.route, Route::Split(_))
+            && self.splits(base, call.client)
+            && slots_of(command, &call.request).len() > 1
+    }
+
     /// Passes a request to the coordinator. `kind` is that of [`Forwarding::kind_of_span`].
     pub(super) fn begin_span(
         &mut self,

@@ -133,6 +133,22 @@ fn a_request_waits_if_it_could_overtake_one_for_another_shard() {
     }
 }
 
+/// An older node makes this one split MSET, as it does for a client that tracks keys.
+#[test]
+fn a_split_request_waits_even_if_its_first_key_could_not_overtake() {
+    let mut peers = Peers::new(&[]);
+    let mut view = ClusterView::clone(peers.fixture.node.base.view().unwrap());
+    view.nodes[1].lacks_spans = true;
+    peers.publish(view);
+    peers.ask("SET k1 a");
+    peers.ask("MSET k1 b k2 c");
+    assert_eq!([OWN, OTHER].map(|port| peers.sent(port)), ["", "SET k1 a"]);
+    assert_eq!(peers.answer(OTHER, "+OK\r\n"), "+OK");
+    peers.fixture.settle();
+    peers.open_links();
+    assert_eq!([OWN, OTHER].map(|port| peers.sent(port)), ["MSET k2 c", "MSET k1 b"]);
+}
+
 #[test]
 fn a_write_waits_for_the_forwarded_one_when_the_slot_arrives() {
     let mut peers = Peers::new(&[]);
