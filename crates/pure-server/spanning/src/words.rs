@@ -32,11 +32,31 @@ impl Words {
 
     /// The words at these indexes of a request.
     pub fn chosen(request: Request<'_>, indexes: impl Iterator<Item = usize> + Clone) -> Self {
-        let own = indexes.clone().filter(|&index| request.shared(index).is_none());
-        let bytes = own.map(|index| request.argument(index).len()).sum();
+        let bytes = own_bytes(request, indexes.clone());
         let mut owned = OwnedRequest::with_capacity(indexes.size_hint().0, bytes);
         indexes.for_each(|index| owned.push_from(request, index));
         owned.into()
+    }
+
+    /// Like [`Words::chosen`], for several commands. They share one allocation.
+    pub fn parts<I: Iterator<Item = usize>>(
+        request: Request<'_>,
+        parts: impl Iterator<Item = I>,
+    ) -> Vec<Self> {
+        // A list takes only neighbouring words, so they get their new order first.
+        let mut ordered =
+            OwnedRequest::with_capacity(2 * request.len(), 2 * own_bytes(request, 0..request.len()));
+        let mut ranges = Vec::with_capacity(request.len());
+        for indexes in parts {
+            let start = ordered.as_request().len();
+            indexes.for_each(|index| ordered.push_from(request, index));
+            ranges.push(start..ordered.as_request().len());
+        }
+        let ordered = ordered.as_request();
+        let mut list = RequestList::with_capacity(ordered.len(), own_bytes(ordered, 0..ordered.len()));
+        let listed = Vec::from_iter(ranges.into_iter().map(|range| list.push_words(ordered, range)));
+        let list = Arc::new(list);
+        listed.into_iter().map(|listed| Self::listed(&list, listed)).collect()
     }
 
     #[inline]
@@ -237,6 +257,12 @@ impl<'a> Reader<'a> {
 
 pub(crate) fn parse<T: FromStr>(word: &[u8]) -> Option<T> {
     str::from_utf8(word).ok()?.parse().ok()
+}
+
+/// The size of the words at these indexes that a copy cannot share.
+fn own_bytes(request: Request<'_>, indexes: impl Iterator<Item = usize>) -> usize {
+    let own = indexes.filter(|&index| request.shared(index).is_none());
+    own.map(|index| request.argument(index).len()).sum()
 }
 
 fn flag_of<T: Copy + Eq, const N: usize>(table: [(T, u8); N], value: T) -> u8 {

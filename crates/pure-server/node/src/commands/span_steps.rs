@@ -45,7 +45,7 @@ pub(super) fn run(
     let mut scratch = None;
     let mut left_bytes = context.node.base.copied_reply_room().bytes;
     let mut moved = BTreeSet::new();
-    let run = |step: SlotCommand| {
+    let mut run = |context: &mut NodeContext<'_>, step: SlotCommand| {
         let is_counted = !(step.moves_value() && moved.insert((step.database, step.words.get(1).to_vec())));
         if is_counted && left_bytes == 0 {
             return Err(errors::LONG_REPLY);
@@ -61,7 +61,15 @@ pub(super) fn run(
         left_bytes = left_bytes.saturating_sub(if is_counted { reply.len() } else { 0 });
         Ok(reply)
     };
-    steps.into_iter().map(run).collect()
+    let mut replies = Vec::with_capacity(steps.len());
+    let mut rest = steps.into_iter();
+    while let Some(next) = rest.as_slice().chunks(REQUESTS_MAX).next() {
+        prefetch(&mut context.node.base, next);
+        for step in rest.by_ref().take(REQUESTS_MAX) {
+            replies.push(run(context, step)?);
+        }
+    }
+    Ok(replies)
 }
 
 /// Handles QUEUE.

@@ -92,12 +92,21 @@ pub struct Plan {
     step: SlotCommand,
     /// The indexes of its keys among the words.
     keys: Vec<usize>,
+    /// The same keys, in the order of their slots.
+    keys_by_slot: Vec<SlottedKey>,
     rounds: Vec<Vec<Vec<u8>>>,
     /// The reply, if the last calls do not change it. It holds after they have run.
     reply: Option<Vec<u8>>,
     retry: Retry,
     has_waited: bool,
     moved_bytes: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct SlottedKey {
+    slot: u16,
+    /// Its index among the words.
+    index: usize,
 }
 
 /// The state of one run of a plan's function.
@@ -149,10 +158,14 @@ impl Plan {
         let mut keys: Vec<usize> =
             if is_valid { positions.iter().map(|key| key.index).collect() } else { Vec::new() };
         keys.extend((command.id == CommandId::Spublish).then_some(1));
+        let slotted = |&index: &usize| SlottedKey { slot: key_slot(step.words.get(index)), index };
+        let mut keys_by_slot = Vec::from_iter(keys.iter().map(slotted));
+        keys_by_slot.sort_unstable();
         (!keys.is_empty() || uses_all_keys(command)).then_some(Self {
             command,
             step,
             keys,
+            keys_by_slot,
             rounds: Vec::new(),
             reply: None,
             retry: Retry::default(),
@@ -180,7 +193,11 @@ impl Plan {
 
     /// The slots that the command names.
     pub fn slots(&self) -> SlotRanges {
-        if self.keys.is_empty() { SlotRanges::all() } else { self.keys().map(key_slot).collect() }
+        if self.keys.is_empty() {
+            SlotRanges::all()
+        } else {
+            self.keys_by_slot.iter().map(|key| key.slot).collect()
+        }
     }
 
     pub fn keys(&self) -> impl Iterator<Item = &[u8]> {
@@ -314,13 +331,12 @@ impl<'a> PlanRun<'a, '_> {
     fn follow(&mut self) -> Planned {
         use CommandId as Id;
         let plan = self.plan;
-        let slots = plan.slots();
         let is_sort = matches!(plan.command.id, Id::Sort | Id::SortRo);
         if is_sort && reads_other_keys(plan.command, &plan.step.words.request()) {
             return gathered::run(self);
         }
-        if let Some(slot) = slots.first()
-            && slots.len() == 1
+        if let Some(&SlottedKey { slot, .. }) = plan.keys_by_slot.first()
+            && plan.keys_by_slot.last().is_some_and(|last| last.slot == slot)
         {
             let reply = self.parts(|| vec![plan.variant(slot, plan.step.words.clone())])?.concat();
             return if self.follows_links() && needs_partners(&reply) {

@@ -1,12 +1,11 @@
 //! Commands whose keys do not depend on each other.
 
-use super::{Plan, PlanRun, Planned, Stop, check, integer};
+use super::{Plan, PlanRun, Planned, SlottedKey, Stop, check, integer};
 use crate::attempt::Call;
+use crate::words::Words;
 use shoal_protocol::encoded::integer_reply;
 use shoal_protocol::join::{Join, JoinKind, PartErrors};
-use shoal_protocol::slot::key_slot;
 use shoal_protocol::{CommandId, errors};
-use std::collections::BTreeMap;
 
 /// Sends each key to its slot, and joins the replies.
 pub(super) fn each_key(plan_run: &mut PlanRun<'_, '_>, kind: JoinKind) -> Planned {
@@ -16,10 +15,10 @@ pub(super) fn each_key(plan_run: &mut PlanRun<'_, '_>, kind: JoinKind) -> Planne
         return Ok(wrong_arity(plan));
     }
     let replies = plan_run.parts(|| parts(plan, width))?;
-    let positions =
-        |indexes: Vec<usize>| indexes.into_iter().map(|index| ((index - 1) / width) as u32).collect();
-    let mut join =
-        Join::of_keys(kind, by_slot(plan).into_values().map(positions).collect(), PartErrors::Shown);
+    let positions = |keys: &[SlottedKey]| keys.iter().map(|key| ((key.index - 1) / width) as u32).collect();
+    let mut places = Vec::with_capacity(replies.len());
+    places.extend(plan.keys_by_slot.chunk_by(have_same_slot).map(positions));
+    let mut join = Join::of_keys(kind, places, PartErrors::Shown);
     Ok(join.add_all(&replies).into_reply())
 }
 
@@ -61,16 +60,15 @@ fn wrong_arity(plan: &Plan) -> Vec<u8> {
 /// The same command for each slot. Each key has `width` words.
 fn parts(plan: &Plan, width: usize) -> Vec<Call> {
     let count = plan.step.words.count();
-    let part = |(slot, indexes): (u16, Vec<usize>)| {
-        let indexes = indexes.into_iter().flat_map(|index| index..index + width);
-        plan.part(slot, [0].into_iter().chain(indexes).chain(count - plan.command.words_after_keys()..count))
-    };
-    by_slot(plan).into_iter().map(part).collect()
+    let groups = || plan.keys_by_slot.chunk_by(have_same_slot);
+    let indexes = groups().map(|keys| {
+        let own = keys.iter().flat_map(move |key| key.index..key.index + width);
+        [0].into_iter().chain(own).chain(count - plan.command.words_after_keys()..count)
+    });
+    let parts = Words::parts(plan.step.words.request(), indexes);
+    parts.into_iter().zip(groups()).map(|(words, keys)| plan.variant(keys[0].slot, words)).collect()
 }
 
-/// The indexes of the keys of each slot.
-fn by_slot(plan: &Plan) -> BTreeMap<u16, Vec<usize>> {
-    let mut slots: BTreeMap<u16, Vec<usize>> = BTreeMap::new();
-    plan.keys.iter().for_each(|&index| slots.entry(key_slot(plan.word(index))).or_default().push(index));
-    slots
+fn have_same_slot(one: &SlottedKey, other: &SlottedKey) -> bool {
+    one.slot == other.slot
 }
