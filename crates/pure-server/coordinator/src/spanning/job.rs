@@ -2,6 +2,7 @@
 //!
 //! An *operation* is a command, script or transaction of one client that needs several shards. A *job* has
 //! one operation, or several scripts with common slots, which run one after another under the same locks.
+//! A [group](super::groups) of commands such as MGET shares a job too, but only for one attempt.
 //!
 //! ```text
 //!  New ─▶ Errand ─▶ Due ─▶ Running ─┬─ commit ─▶ Publishing ─▶ Ended ─▶ the queued scripts, if any
@@ -23,6 +24,7 @@
 use super::blocking::{Blocking, Wakeup};
 use super::carrier::{Carrier, delivery_of, failover_ms};
 use super::errands::{Ending, Errand};
+use super::groups;
 use super::libraries::{self, Codes};
 use super::links::Owner;
 use super::lock_plan::{FirstLocks, LockHistory, LockMode, LockPlan, Workload, WorkloadKind};
@@ -68,13 +70,15 @@ enum State {
     Publishing(Box<Run>, Vec<Option<Vec<u8>>>),
     /// A blocking command has found no data, and waits for a change of its keys.
     Blocked,
+    /// The attempt of a group has failed. Each operation needs a [`Job::successor`].
+    Dissolved,
     Ended,
 }
 
 pub(super) struct Job {
     number: u64,
-    /// Only scripts share a job, so any other operation is `operations[0]`. A refused operation leaves the
-    /// list.
+    /// Only scripts and the commands of a group share a job, so any other operation is `operations[0]`.
+    /// A refused operation leaves the list.
     operations: Vec<Operation>,
     /// The scripts that run after the present ones. Each client has at most [`SCRIPTS_MAX`].
     queued_scripts: VecDeque<Operation>,
@@ -150,6 +154,21 @@ impl Job {
         matches!(self.state, State::Ended)
     }
 
+    pub fn is_dissolved(&self) -> bool {
+        matches!(self.state, State::Dissolved)
+    }
+
+    /// Takes the operations of a dissolved group.
+    pub fn take_operations(&mut self) -> Vec<Operation> {
+        std::mem::take(&mut self.operations)
+    }
+
+    /// The job for one operation of a dissolved group. The failure of the group counts for its time limit.
+    pub fn successor(&self, number: u64, operation: Operation) -> Self {
+        let new = Self::new(self.began_at, number, vec![operation], None);
+        Self { wake_at: self.wake_at, retries: self.retries.clone(), ..new }
+    }
+
     /// Continues the job as far as possible now. With `is_prompted`, the job stops waiting for data or for
     /// the delivery of its Pub/Sub messages.
     pub fn advance(&mut self, node: &mut dyn Surroundings, tools: &mut Tools, mut is_prompted: bool) {
@@ -176,7 +195,7 @@ impl Job {
             State::Due if is_due => self.begin_attempt(node, tools),
             State::Running(run) => self.continue_attempt(node, tools, run),
             State::Publishing(run, replies) if is_due => self.reply(node, tools, *run, &replies),
-            State::Due | State::Publishing(..) => state,
+            State::Due | State::Publishing(..) | State::Dissolved => state,
             State::Blocked => self.await_change(node, tools, is_due),
             State::Ended => self.take_queued_scripts(&mut node.below(), tools),
         }
@@ -294,9 +313,7 @@ impl Job {
         tools: &mut Tools,
         mut run: Box<Run>,
     ) -> State {
-        // Among several scripts, only the running one can be refused without the others.
-        let current = if self.operations.len() == 1 { Some(0) } else { run.running_script() };
-        if current.is_some_and(|index| self.operations[index].session(node.below().base).is_none()) {
+        if self.has_lost_client(&node.below(), &run) {
             run.carrier.attempt.abort(Failure::Refused(CodedError::new(CLIENT_LEFT)));
         }
         let Some(result) = run.advance(node, tools, &self.operations) else {
@@ -308,9 +325,27 @@ impl Job {
             Ok(()) | Err(Failure::RepliesLost) => self.after_commit(node, tools, run),
             Err(failure) => {
                 self.end_attempt(&mut node.below(), tools, &mut run);
-                self.after_failure(node, tools, &run, failure)
+                if self.is_group() {
+                    self.after_failure_of_group(node, tools, &run, failure)
+                } else {
+                    self.after_failure(node, tools, &run, failure)
+                }
             }
         }
+    }
+
+    fn is_group(&self) -> bool {
+        self.operations.len() > 1 && groups::is_suitable(&self.operations[0])
+    }
+
+    /// Whether the attempt should be aborted, because a client has disconnected.
+    fn has_lost_client(&self, below: &Below<'_>, run: &Run) -> bool {
+        let has_left = |operation: &Operation| operation.session(below.base).is_none();
+        if self.operations.len() == 1 || self.is_group() {
+            return self.operations.iter().any(has_left);
+        }
+        // Among several scripts, only the running one can be refused without the others.
+        run.running_script().is_some_and(|index| has_left(&self.operations[index]))
     }
 
     /// Frees the connections of an attempt. A blocking command keeps them.
@@ -361,12 +396,12 @@ impl Job {
         // The time for which a command was blocked does not count for the slow log.
         let since = if run.wait.is_some() { run.began_at } else { self.began_at };
         let shards = run.carrier.attempt.participants().count();
+        // A later WAIT of a client asks the shards of these slots.
+        let written = run.carrier.attempt.written_slots();
         for ((operation, program), reply) in self.operations.iter().zip(&run.programs).zip(replies) {
             slow_log::record_if_slow(&mut node.below(), operation, since, shards);
-            // A later WAIT of the client asks the shards of these slots.
-            let written = run.carrier.attempt.written_slots();
             if let Origin::Node { results, .. } = &operation.origin {
-                results.borrow_mut().written.extend(written);
+                results.borrow_mut().written.extend(written.iter().copied());
             } else if let Some((forwarding, below)) = node.forwarding() {
                 forwarding.record_writes(&below, operation, Some(&written));
             }
@@ -407,6 +442,26 @@ impl Job {
             None => State::Blocked,
             Some(Wakeup::AttemptAt(at)) => self.due_at(at),
             Some(Wakeup::TimedOut) => self.end_with_null(node),
+        }
+    }
+
+    /// Dissolves a group, unless its failure is final for all commands.
+    fn after_failure_of_group(
+        &mut self,
+        node: &mut dyn Surroundings,
+        tools: &mut Tools,
+        run: &Run,
+        failure: Failure,
+    ) -> State {
+        // These failures may concern only one command. The others must neither wait nor get its error.
+        if matches!(failure, Failure::Conflict | Failure::Reserved(_) | Failure::Refused(_)) {
+            node.below().stats_mut().span_retries += 1;
+            self.wake_at = node.below().now.monotonic;
+            return State::Dissolved;
+        }
+        match self.after_failure(node, tools, run, failure) {
+            State::Ended => State::Ended,
+            _ => State::Dissolved,
         }
     }
 

@@ -2,7 +2,8 @@
 //!
 //! ```text
 //!  Operation ─▶ Job: attempts, waits ─▶ Run: Programs, Scripts ─┬▶ Carrier: Attempt ─▶ Links ─▶ SPAN
-//!  Pipeline ─▶ Batches ─────────────────────────────────────────┘                        ▲
+//!      └─▶ Groups ─┘                                            │                        ▲
+//!  Pipeline ─▶ Batches ─────────────────────────────────────────┘                        │
 //!  records without a coordinator ─▶ Recovery ────────────────────────────────────────────┘
 //! ```
 //!
@@ -14,6 +15,7 @@ mod calls;
 mod carrier;
 mod errands;
 mod finding;
+mod groups;
 mod guesses;
 mod job;
 mod late_replies;
@@ -43,6 +45,7 @@ use crate::forwarding::{
 };
 use crate::surroundings::{Action, Base, Below};
 use batches::Batches;
+use groups::{Claim, Groups};
 use job::Job;
 pub use late_replies::KeptReplies;
 use links::{Links, Owner};
@@ -110,6 +113,7 @@ pub struct Spanning {
     operations: Vec<Vec<Operation>>,
     /// The jobs that must stop waiting for data, or for the delivery of their Pub/Sub messages.
     prompted: BTreeSet<u64>,
+    groups: Groups<Operation>,
     batches: Batches,
     recoveries: Recoveries,
     comparisons: Comparisons,
@@ -146,6 +150,7 @@ impl Spanning {
             scripts: BTreeMap::new(),
             operations: Vec::new(),
             prompted: BTreeSet::new(),
+            groups: Groups::new(),
             batches: Batches::default(),
             recoveries: Recoveries::default(),
             comparisons: Comparisons::default(),
@@ -166,7 +171,8 @@ impl Spanning {
     /// The time at which [`Spanning::work`] must run again.
     #[inline]
     pub fn wake_at(&self) -> Option<Monotonic> {
-        Monotonic::earliest([self.timers.first().map(|&(at, _)| at), self.batches.wake_at()])
+        let job_at = self.timers.first().map(|&(at, _)| at);
+        Monotonic::earliest([job_at, self.groups.wake_at(), self.batches.wake_at()])
     }
 
     /// The start of this process, or the last time at which it was a replica.
@@ -233,6 +239,7 @@ impl Spanning {
                 Owner::Recovery(id) => self.recoveries.advance(&mut node.below(), &mut self.tools.links, id),
             }
         }
+        self.begin_groups(node);
         self.batches.work(node, &mut self.tools);
     }
 
@@ -316,9 +323,20 @@ impl Spanning {
         }
     }
 
+    /// Returns the job that must continue. A command that can be a part of a group gets its job later.
+    fn take_operations(&mut self, below: &Below<'_>, mut operations: Vec<Operation>) -> Option<u64> {
+        if let [only] = operations.as_slice()
+            && let Some(claim) = below.view().and_then(|view| Claim::of(view, only))
+        {
+            self.groups.add(below.now.monotonic, operations.pop()?, claim);
+            return None;
+        }
+        Some(self.find_job(below, operations))
+    }
+
     /// Scripts join a job whose first one has declared one of their slots.
     /// They would have to wait for that job anyway.
-    fn take_operations(&mut self, below: &Below<'_>, operations: Vec<Operation>) -> u64 {
+    fn find_job(&mut self, below: &Below<'_>, operations: Vec<Operation>) -> u64 {
         let mut coordinator = None;
         let mut slots = None;
         if let Some(declared) = operations[0].slots_of_script()
@@ -347,7 +365,7 @@ impl Spanning {
     /// Returns the job that must continue.
     fn take_input(&mut self, below: &mut Below<'_>, input: SpanInput) -> Option<u64> {
         match input {
-            SpanInput::Operations(operations) => Some(self.take_operations(below, operations)),
+            SpanInput::Operations(operations) => self.take_operations(below, operations),
             SpanInput::Pipeline(pipeline) => {
                 self.batches.add(pipeline);
                 None
@@ -382,8 +400,38 @@ impl Spanning {
         if job.has_ended() {
             self.jobs.remove(&number);
             self.scripts.remove(&number);
+            self.groups.record_end(number);
+        } else if job.is_dissolved() {
+            self.dissolve_group(node, number);
         } else if job.wake_at() != job::NEVER {
             self.timers.insert((job.wake_at(), number));
+        }
+    }
+
+    fn begin_groups(&mut self, node: &mut dyn Surroundings) {
+        let now = node.below().now.monotonic;
+        for group in self.groups.take_ready(now) {
+            self.last_job += 1;
+            self.groups.record_start(now, self.last_job, group.claim);
+            self.jobs.insert(self.last_job, Job::new(group.since, self.last_job, group.commands, None));
+            self.advance(node, self.last_job);
+        }
+    }
+
+    /// Gives each command of a failed group a job of its own.
+    fn dissolve_group(&mut self, node: &mut dyn Surroundings, number: u64) {
+        let Some(mut group) = self.jobs.remove(&number) else { return };
+        let operations = group.take_operations();
+        self.groups.record_end(number);
+        self.groups.record_failure(operations.len());
+        for operation in operations {
+            let below = node.below();
+            self.last_job += 1;
+            if let Some(claim) = below.view().and_then(|view| Claim::of(view, &operation)) {
+                self.groups.record_start(below.now.monotonic, self.last_job, claim);
+            }
+            self.jobs.insert(self.last_job, group.successor(self.last_job, operation));
+            self.advance(node, self.last_job);
         }
     }
 }

@@ -220,6 +220,11 @@ impl Program {
         if let [Item::Done(reply)] = self.items.as_slice() { Some(reply) } else { None }
     }
 
+    /// The number of its calls that have no replies yet, apart from those of a script.
+    pub fn open_calls(&self) -> usize {
+        self.open.iter().map(|(_, count)| count).sum()
+    }
+
     /// Takes the replies to the last calls.
     pub fn take_replies(&mut self, below: &mut Below<'_>, mut replies: Vec<Vec<u8>>) {
         self.is_misled |= !self.client.guesses.check(&mut replies);

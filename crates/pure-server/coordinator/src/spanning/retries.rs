@@ -5,7 +5,7 @@ use shoal_state_machine::{Backoff, Monotonic};
 /// The time between two attempts after a temporary failure. It grows with the duration of the failures.
 pub(super) const PAUSES: Backoff = Backoff::new(2, 100);
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Retries {
     /// The start of the first attempt that has failed since the last commit.
     failing_since: Option<Monotonic>,

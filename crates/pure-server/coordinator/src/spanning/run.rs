@@ -150,9 +150,16 @@ impl Run {
         }
     }
 
-    /// Gives the running program the replies so far.
+    /// Gives the programs the replies so far. Only in a group do others than the running one have calls.
     pub fn pass_replies(&mut self, below: &mut Below<'_>) {
-        self.programs[self.current].take_replies(below, self.carrier.attempt.take_replies());
+        let mut replies = self.carrier.attempt.take_replies().into_iter();
+        for program in &mut self.programs[..self.current] {
+            let count = program.open_calls();
+            if count > 0 {
+                program.take_replies(below, replies.by_ref().take(count).collect());
+            }
+        }
+        self.programs[self.current].take_replies(below, replies.collect());
     }
 
     /// The index of the operation whose script is running. A refusal concerns only that one.
@@ -202,6 +209,7 @@ impl Run {
         operations: &[Operation],
         is_locked: bool,
     ) {
+        let mut round = Vec::new();
         loop {
             let has_next = self.current + 1 < self.programs.len();
             let program = &mut self.programs[self.current];
@@ -221,16 +229,18 @@ impl Run {
                 self.carrier.reset_silence(below.now.monotonic.plus_ms(stall_ms));
             }
             match want {
-                // Only scripts run together, and these end without open calls.
-                Want::Calls { is_last: true, .. } if has_next => {
+                // A script ends without calls. Those of a group leave together.
+                Want::Calls { calls, is_last: true } if has_next => {
+                    round.extend(calls);
                     self.current += 1;
                     self.set_time(&mut below);
                     continue;
                 }
                 Want::Calls { calls, is_last } => {
                     self.carrier.allow_time_for(&mut below, &mut tools.links, program.moved_bytes());
-                    calls.iter().for_each(|call| self.prefix.add(call));
-                    self.carrier.call(&below, calls, is_last);
+                    round.extend(calls);
+                    round.iter().for_each(|call| self.prefix.add(call));
+                    self.carrier.call(&below, round, is_last);
                     if is_last {
                         self.stage = Stage::Complete;
                     }

@@ -29,9 +29,9 @@ const ANY_SIZE: Limits =
     Limits { max_bulk_bytes: i64::MAX, max_buffer_bytes: usize::MAX, authenticated: true };
 
 /// Two primaries. The coordinator has the hash tag `k2`, and the other one has `k1`.
-struct Shards {
-    coordinator: Fixture,
-    other: Fixture,
+pub(super) struct Shards {
+    pub coordinator: Fixture,
+    pub other: Fixture,
     links: Vec<Link>,
     jobs: u32,
 }
@@ -44,7 +44,7 @@ struct Link {
 }
 
 impl Shards {
-    fn new() -> Self {
+    pub fn new() -> Self {
         let forwarding = [("cluster-enabled", "yes"), ("cluster-forwarding", "yes"), ("port", "5379")];
         let coordinator = primary(0, &forwarding);
         Self { coordinator, other: primary(1, &[("cluster-enabled", "yes")]), links: Vec::new(), jobs: 0 }
@@ -71,6 +71,15 @@ impl Shards {
             self.round_trip();
         }
         panic!("the script has no reply");
+    }
+
+    /// Lets the coordinator work, and then makes one round trip.
+    pub fn exchange(&mut self) {
+        while self.coordinator.node.has_span_work() {
+            self.coordinator.settle();
+        }
+        self.open_links();
+        self.round_trip();
     }
 
     fn open_links(&mut self) {

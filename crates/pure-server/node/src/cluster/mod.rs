@@ -14,6 +14,8 @@ mod fences;
 #[cfg(test)]
 mod forwarding_tests;
 #[cfg(test)]
+mod group_tests;
+#[cfg(test)]
 mod guess_tests;
 mod healing;
 mod leaving;
