@@ -161,6 +161,12 @@ impl Clients {
         !self.pending.is_empty()
     }
 
+    /// The number of connections that have new output or must be closed.
+    #[inline]
+    pub fn pending_count(&self) -> usize {
+        self.pending.len()
+    }
+
     /// Visits the connections that have new output or must be closed.
     pub fn for_each_pending(&mut self, mut visit: impl FnMut(Handle, &mut Session)) {
         for &handle in &self.pending {

@@ -51,7 +51,10 @@ impl ClientCore {
     /// Records that another client or the server has pushed output to this client.
     pub fn record_output(&mut self, handle: Handle, waiting_bytes: usize) {
         self.record_client_memory(handle);
-        if waiting_bytes > UNCHECKED_OUTPUT_BYTES && !self.over_output_limit.contains(&handle) {
+        if waiting_bytes > UNCHECKED_OUTPUT_BYTES
+            && self.clients.session(handle).is_none_or(|session| self.has_reached_limit(session))
+            && !self.over_output_limit.contains(&handle)
+        {
             self.over_output_limit.push(handle);
         }
     }
@@ -148,6 +151,14 @@ impl ClientCore {
         let Some(session) = self.clients.session(handle) else { return };
         let line = String::from_utf8_lossy(&self.line_for_log(now, session)).into_owned();
         host.log(LogLevel::Warning, &format!("Closing client that reached max query buffer length: {line}"));
+    }
+
+    /// Whether a check of the output could have an effect. This keeps the list of clients to check short,
+    /// because each message searches it once for each subscriber.
+    fn has_reached_limit(&self, session: &Session) -> bool {
+        let OutputBufferLimit { hard_bytes, soft_bytes, .. } = self.output_limit(session);
+        let is_reached = |limit_bytes| limit_bytes > 0 && session.output.len() as u64 >= limit_bytes;
+        is_reached(hard_bytes) || is_reached(soft_bytes) || session.memory.over_soft_limit_since.is_some()
     }
 
     fn is_output_over(&mut self, session: &mut Session, now: Now) -> bool {

@@ -321,6 +321,8 @@ fn run_requests<S: ClientService>(
     let mut limits = service.core().input_limits(handle);
     let mut slice = shares.slice(host.stopwatch_us());
     let now = slice.began;
+    // The connection of this client can become pending too.
+    let earlier_pending = service.core().clients.pending_count() + 1;
     service.requests_begin(now, host, handle);
     connection.may_have_requests = true;
     let mut count = 0;
@@ -363,7 +365,7 @@ fn run_requests<S: ClientService>(
             None if number % UNTIMED_REQUESTS == UNTIMED_REQUESTS - 1 => slice.now_us = host.stopwatch_us(),
             None => {}
         }
-        if slice.is_over() {
+        if slice.is_over(|| service.core().clients.pending_count().saturating_sub(earlier_pending)) {
             connection.may_have_requests = !connection.reader.is_idle();
             connection.is_greedy |= connection.may_have_requests;
             break;

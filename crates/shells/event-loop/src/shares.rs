@@ -13,6 +13,10 @@ const SLICE_US: u64 = 200;
 /// The time for each client in a turn that is already long.
 const SHORT_SLICE_US: u64 = 20;
 const LONG_TURN_US: u64 = 1000;
+/// The further time of a client for each other connection to which its requests have written, such as a
+/// subscriber. The turn must send to each of them, which takes about as long, however few requests have run.
+const RECEIVER_US: u64 = 10;
+const RECEIVERS_MAX_US: u64 = 3000;
 /// Clients that send so much at once are greedy.
 pub(crate) const GREEDY_BYTES: usize = READ_MIN_BYTES;
 
@@ -96,9 +100,11 @@ pub(crate) struct Slice {
 }
 
 impl Slice {
+    /// `receivers` counts the other connections that have got their first output of the turn from this client.
     #[inline]
-    pub fn is_over(&self) -> bool {
+    pub fn is_over(&self, receivers: impl FnOnce() -> usize) -> bool {
         self.now_us >= self.until_us
+            && self.now_us - self.until_us >= (receivers() as u64 * RECEIVER_US).min(RECEIVERS_MAX_US)
     }
 }
 
@@ -117,9 +123,22 @@ mod tests {
         for (now_us, slice_us) in [(5000, SLICE_US), (5999, SLICE_US), (6000, SHORT_SLICE_US)] {
             let mut slice = shares.slice(now_us);
             slice.now_us = now_us + slice_us - 1;
-            assert!(!slice.is_over());
+            assert!(!slice.is_over(|| 0));
             slice.now_us += 1;
-            assert!(slice.is_over());
+            assert!(slice.is_over(|| 0));
+        }
+    }
+
+    #[test]
+    fn a_client_that_writes_to_others_has_more_time() {
+        let mut shares = Shares::default();
+        shares.begin_turn(turn(0), 1);
+        for (receivers, further_us) in [(200, 200 * RECEIVER_US), (100_000, RECEIVERS_MAX_US)] {
+            let mut slice = shares.slice(0);
+            slice.now_us = SLICE_US + further_us - 1;
+            assert!(!slice.is_over(|| receivers));
+            slice.now_us += 1;
+            assert!(slice.is_over(|| receivers));
         }
     }
 
