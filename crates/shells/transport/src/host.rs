@@ -5,6 +5,7 @@ use crate::background_free::BackgroundFree;
 use crate::bus::BusHandle;
 use crate::disk::{self, SharedDisk};
 use crate::exchange::Exchanges;
+use crate::overwritten_file::OverwrittenFile;
 use crate::process_stats;
 use crate::reading_threads::ReadingThreads;
 use crate::received_snapshot::ReceivedSnapshot;
@@ -56,6 +57,7 @@ pub struct ShellHost {
     pub spool: SpoolThread,
     pub tier_disk: TierDisk,
     pub aof: AofFiles,
+    pub overwritten: OverwrittenFile,
     pub exchanges: Exchanges,
     pub bus: Option<BusHandle>,
     pub listeners: SharedListeners,
@@ -291,6 +293,8 @@ impl ClusterBus for ShellHost {
 
 impl Configuration for ShellHost {
     fn reconfigure(&mut self, consequence: Consequence, config: &Config) -> Reconfigured {
+        // A change of `dir` gives relative paths another meaning.
+        self.overwritten.close();
         consequence.run(&mut *self.program, config)?;
         consequence.run(self, config)
     }
@@ -304,17 +308,18 @@ impl Configuration for ShellHost {
     }
 
     fn write(&mut self, path: &str, text: &[u8]) -> Result<(), String> {
+        self.overwritten.close();
         // A symbolic link stays, and the file behind it changes.
         let target = std::fs::canonicalize(path).unwrap_or_else(|_| path.into());
         disk::replace(&*self.disk, &target, text).map_err(|error| format!("{}: {error}", target.display()))
     }
 
     fn overwrite(&mut self, path: &str, text: &[u8]) -> Result<(), String> {
-        let file = std::fs::File::options().write(true).create(true).truncate(false).open(path);
-        file.and_then(|mut file| file.write_all(text)).map_err(|error| format!("{path}: {error}"))
+        self.overwritten.write(self.clock.monotonic(), path, text).map_err(|error| format!("{path}: {error}"))
     }
 
     fn rename(&mut self, from: &str, to: &str) -> Result<(), String> {
+        self.overwritten.close();
         let renamed = self.disk.rename(Path::new(from), Path::new(to));
         let synced = renamed.and_then(|()| self.disk.sync_directory(disk::directory_of(Path::new(to))));
         synced.map_err(|error| format!("{from}: {error}"))

@@ -23,6 +23,7 @@ mod executor_queue;
 mod host;
 pub mod nodes_file;
 mod nodes_file_writer;
+mod overwritten_file;
 mod process_stats;
 mod reading_threads;
 mod received_snapshot;

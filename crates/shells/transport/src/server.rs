@@ -10,6 +10,7 @@ use crate::background_free::BackgroundFree;
 use crate::bus::BusHandle;
 use crate::disk::SharedDisk;
 use crate::host::{ShellHost, Tick};
+use crate::overwritten_file::OverwrittenFile;
 use crate::reading_threads::{ReadingThreads, ThreadMemory};
 use crate::received_snapshot::ReceivedSnapshot;
 use crate::snapshot::{Progress, SNAPSHOT, SnapshotWriter};
@@ -125,6 +126,7 @@ impl Server {
             spool: SpoolThread::new(Arc::clone(&waker)),
             snapshots: SnapshotWriter::new(Arc::clone(&disk), file_name.clone(), waker),
             aof: AofFiles::new(disk, aof_directory, file_name),
+            overwritten: OverwrittenFile::default(),
             exchanges: crate::exchange::Exchanges::new(Resolver::new(move || drop(wake.wake()))),
             bus,
             listeners: sockets.listeners().clone(),
