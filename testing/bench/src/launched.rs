@@ -5,6 +5,7 @@ use shoal_harness::{Outcome, Port, process};
 use std::process::{Command, Stdio};
 use tempfile::TempDir;
 
+/// The number of nodes without an option that changes it.
 const NODES: u16 = 6;
 
 /// The running nodes. Dropping the value stops them.
@@ -13,18 +14,24 @@ pub struct Launched {
     directory: TempDir,
     /// The port of the first node.
     pub port: u16,
-    _reserved: Vec<Port>,
+    /// One port for each node.
+    reserved: Vec<Port>,
 }
 
 impl Launched {
     /// Runs `shoal up` with these options, and waits until the nodes are healthy.
     pub fn start(binary: &str, options: &[&str]) -> Outcome<Self> {
+        Self::start_nodes(binary, NODES, options)
+    }
+
+    /// Like [`Launched::start`], for options that lead to this number of nodes.
+    pub fn start_nodes(binary: &str, count: u16, options: &[&str]) -> Outcome<Self> {
         // Otherwise the nodes would inherit the core of the load generator.
         Core::Any.enter();
-        let reserved = Port::reserve_row(NODES)?;
+        let reserved = Port::reserve_row(count)?;
         let port = reserved[0].number();
         let directory = tempfile::tempdir().map_err(|error| error.to_string())?;
-        let launched = Self { binary: binary.to_owned(), directory, port, _reserved: reserved };
+        let launched = Self { binary: binary.to_owned(), directory, port, reserved };
         let text = port.to_string();
         launched.run(&[&["up", "--detach", "--port", &text], options].concat())?;
         Ok(launched)
@@ -38,7 +45,7 @@ impl Launched {
 
     /// The ports of all nodes.
     pub fn ports(&self) -> std::ops::Range<u16> {
-        self.port..self.port + NODES
+        self.port..self.port + self.reserved.len() as u16
     }
 
     /// The process of a node.

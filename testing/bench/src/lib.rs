@@ -44,6 +44,7 @@ mod profiles;
 mod proxy;
 mod queues;
 mod records;
+mod replicated;
 mod report;
 mod results;
 mod scale;
@@ -215,7 +216,7 @@ enum Measure {
     Both(fn(&str, &str, Size) -> Outcome<Vec<Row>>),
 }
 
-const PARTS: [(&str, Measure, Peers); 47] = [
+const PARTS: [(&str, Measure, Peers); 48] = [
     ("headline", Measure::One(headline::measure), NEWEST),
     ("speed", Measure::One(speed::measure), REDIS),
     ("types", Measure::One(types::measure), REDIS),
@@ -239,6 +240,7 @@ const PARTS: [(&str, Measure, Peers); 47] = [
     ("cluster", Measure::One(cluster::measure), REDIS),
     ("failover", Measure::One(failover::measure), REDIS_8),
     ("durability", Measure::One(durability::measure), REDIS_8),
+    ("replicated", Measure::One(replicated::measure), NEWEST),
     ("proxy", Measure::One(proxy::measure), Peers::Twemproxy),
     ("forwarding", Measure::One(forwarding::measure), NONE),
     ("spans", Measure::One(spans::measure), NONE),

@@ -1,21 +1,27 @@
 //! The CPU time of transactions and scripts over two shards, against that of their commands forwarded singly.
 //!
 //! The first node has no slots, and the two others have one half each. The time is the sum of all three.
+//!
+//! MGET and MSET have ten random keys of three shards, and are compared with one GET or SET on the same port.
 
-use super::forwarding::{Node, form_cluster, start};
-use super::loader::{connect, load};
+use super::forwarding::{Node, cpu_us_of, form_cluster, start, three_shards};
+use super::loader::{connect, load, set};
 use super::modes::ratios;
 use super::report::Row;
 use super::server::Core;
+use super::speed::{GET, KEYS, SET, rate_of};
 use super::{Size, median};
 use shoal_client::Client;
 use shoal_harness::Outcome;
 use shoal_protocol::slot::hash_tag_of_slot;
+use std::process::Command;
 
 const CLIENTS: u16 = 50;
 const HALF: u16 = 8192;
 const RATIO_MAX: f64 = 3.0;
 const SCRIPT: &str = "redis.call('lpush', KEYS[1], ARGV[1]) return redis.call('lpush', KEYS[2], ARGV[1])";
+/// The commands with ten keys. Each has its command with one key, and the limit for the ratio of the two.
+const WITH_TEN_KEYS: [(&str, &[&str], f64); 2] = [("MGET", GET, 3.0), ("MSET", SET, 4.5)];
 
 /// The way in which a client sends one command for each of its two keys.
 #[derive(Clone, Copy)]
@@ -50,6 +56,12 @@ const CASES: [Case; 5] = [
 ];
 
 pub fn measure(binary: &str, size: Size) -> Outcome<Vec<Row>> {
+    let mut rows = transactions(binary, size)?;
+    rows.extend(commands_with_ten_keys(binary, size)?);
+    Ok(rows)
+}
+
+fn transactions(binary: &str, size: Size) -> Outcome<Vec<Row>> {
     let nodes = [start(binary, Core::Server)?, start(binary, Core::Load)?, start(binary, Core::Load)?];
     form_cluster(&nodes, &nodes[1..])?;
     let mut rows = Vec::new();
@@ -71,6 +83,26 @@ pub fn measure(binary: &str, size: Size) -> Outcome<Vec<Row>> {
             median(found),
             RATIO_MAX,
         ));
+    }
+    Ok(rows)
+}
+
+fn commands_with_ten_keys(binary: &str, size: Size) -> Outcome<Vec<Row>> {
+    let (port, servers) = three_shards(binary, [Core::Server, Core::Load, Core::Load])?;
+    load(port, 0..KEYS, set)?;
+    let requests = size.requests / 20;
+    let cpu_us = |words: &[&str]| {
+        let options = format!("benchmark --csv -p {port} -r {KEYS} -n {requests} -c {CLIENTS}");
+        let mut command = Command::new(binary);
+        command.args(options.split(' ')).args(words);
+        cpu_us_of(&servers, requests, || rate_of(&mut command).map(drop))
+    };
+    let mut rows = Vec::new();
+    for (name, single, limit) in WITH_TEN_KEYS {
+        let words = [vec![name], single[1..].repeat(10)].concat();
+        let ratio = median(ratios(size.rounds, || cpu_us(&words), || cpu_us(single))?);
+        let name = format!("{name} of 10 keys across three shards: total CPU");
+        rows.push(Row::alone(name, "× one key", ratio, limit));
     }
     Ok(rows)
 }

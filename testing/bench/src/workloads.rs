@@ -14,7 +14,7 @@ use shoal_client::Client;
 use shoal_harness::Outcome;
 use shoal_protocol::value::Value;
 
-/// The number of operations in the pipeline of a client.
+/// The usual number of operations in the pipeline of a client.
 const PIPELINE: u64 = 16;
 const CLIENTS: u64 = 50;
 /// The number of sessions, players or keys.
@@ -26,6 +26,7 @@ struct Case {
     ratio: f64,
     settings: Settings<'static>,
     clients: u64,
+    pipeline: u64,
     /// A round has one operation for this many requests of [`Size::requests`].
     weight: u64,
     /// The requests of the operation with this number, for the client with this index.
@@ -49,6 +50,7 @@ const PLAIN: Case = Case {
     ratio: 0.65,
     settings: &[],
     clients: CLIENTS,
+    pipeline: PIPELINE,
     weight: 3,
     operation: set,
     listeners: NO_LISTENERS,
@@ -67,8 +69,21 @@ const TOKEN_BUCKET: &str = "
     redis.call('PEXPIRE', KEYS[1], 60000)
     return allowed and 1 or 0";
 const EVENTS: Settings<'static> = &[("notify-keyspace-events", "KEA")];
+const FAN_OUT: Case = Case {
+    name: "PUBLISH to 200 subscribers",
+    ratio: 0.8,
+    clients: 1,
+    weight: 200,
+    operation: publish,
+    listeners: Listeners {
+        count: 200,
+        subscriptions: |_| vec!["SUBSCRIBE news:today".to_owned()],
+        messages: 1,
+    },
+    ..PLAIN
+};
 
-const CASES: [Case; 10] = [
+const CASES: [Case; 11] = [
     Case { name: "a session: MULTI, HSET, EXPIRE, EXEC and HGETALL", operation: session, ..PLAIN },
     Case { name: "a leaderboard: ZINCRBY and ZREVRANK", operation: leaderboard, ..PLAIN },
     Case { name: "a stream: XADD, XREADGROUP and XACK", operation: stream, ..PLAIN },
@@ -106,19 +121,8 @@ const CASES: [Case; 10] = [
         },
         ..PLAIN
     },
-    Case {
-        name: "PUBLISH to 200 subscribers",
-        ratio: 0.8,
-        clients: 1,
-        weight: 200,
-        operation: publish,
-        listeners: Listeners {
-            count: 200,
-            subscriptions: |_| vec!["SUBSCRIBE news:today".to_owned()],
-            messages: 1,
-        },
-        ..PLAIN
-    },
+    FAN_OUT,
+    Case { pipeline: 1000, weight: 100, ..FAN_OUT },
     Case {
         name: "PUBLISH beside 2,000 patterns that do not match",
         ratio: 0.05,
@@ -145,7 +149,7 @@ pub fn measure(binary: &str, size: Size) -> Outcome<Vec<Row>> {
         .iter()
         .filter(|case| size.commands.is_empty() || size.commands.iter().any(|word| case.name.contains(word)));
     let row = |case: &Case| {
-        let name = format!("{}, -P {PIPELINE}: CPU per operation", case.name);
+        let name = format!("{}, -P {}: CPU per operation", case.name, case.pipeline);
         Ok(Row::of_rounds(name, "µs", samples(binary, size, case)?, case.ratio))
     };
     chosen.map(row).collect()
@@ -155,7 +159,7 @@ fn samples(binary: &str, size: Size, case: &Case) -> Outcome<[Vec<f64>; 3]> {
     let servers = Server::start_newest_set(binary, Core::Server, case.settings)?;
     let mut loads =
         servers.iter().flatten().map(|server| Load::new(case, server)).collect::<Outcome<Vec<_>>>()?;
-    let waves = (size.requests / case.weight).div_ceil(case.clients * PIPELINE);
+    let waves = (size.requests / case.weight).div_ceil(case.clients * case.pipeline);
     let mut samples = <[Vec<f64>; 3]>::default();
     // The first round creates the keys.
     for round in 0..=size.rounds {
@@ -163,7 +167,7 @@ fn samples(binary: &str, size: Size, case: &Case) -> Outcome<[Vec<f64>; 3]> {
             let before = load.server.cpu_at_rest()?;
             load.server.named((0..waves).try_for_each(|_| load.wave()))?;
             let cpu_us = load.server.cpu_at_rest()?.saturating_sub(before).as_secs_f64() * 1e6;
-            samples.extend((round > 0).then_some(cpu_us / (waves * case.clients * PIPELINE) as f64));
+            samples.extend((round > 0).then_some(cpu_us / (waves * case.clients * case.pipeline) as f64));
         }
     }
     Ok(samples)
@@ -190,15 +194,15 @@ impl<'a> Load<'a> {
     fn wave(&mut self) -> Outcome<()> {
         let mut counts = Vec::new();
         for (index, client) in (0..).zip(&mut self.clients) {
-            let lines =
-                (self.sent..self.sent + PIPELINE).flat_map(|number| (self.case.operation)(number, index));
+            let lines = (self.sent..self.sent + self.case.pipeline)
+                .flat_map(|number| (self.case.operation)(number, index));
             let lines = lines.map(|line| line.replacen(SCRIPT_HASH, &self.script_hash, 1));
             counts.push(lines.map(|line| client.queue(&words(&line))).count() as u64);
         }
-        self.sent += PIPELINE;
+        self.sent += self.case.pipeline;
         self.clients.iter_mut().try_for_each(Client::flush)?;
         self.clients.iter_mut().zip(counts).try_for_each(|(client, count)| receive(client, count))?;
-        let messages = self.case.listeners.messages * self.case.clients * PIPELINE;
+        let messages = self.case.listeners.messages * self.case.clients * self.case.pipeline;
         self.listeners.iter_mut().try_for_each(|listener| receive(listener, messages))
     }
 }
