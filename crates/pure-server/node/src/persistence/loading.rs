@@ -1,7 +1,7 @@
 //! Loads a snapshot or an append-only file at start-up.
 //!
 //! The shell passes the files to the node in pieces, and serves clients between the pieces. Until the end,
-//! clients can only run the few commands that need no data. Orders of the cluster state machine about data or
+//! clients can only run the few commands that need no data. View actions of the cluster that concern data or
 //! the role wait until then.
 
 use super::aof::{Aof, AofLoad};
@@ -288,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn orders_of_the_cluster_wait_for_the_data() {
+    fn view_actions_of_the_cluster_wait_for_the_data() {
         use crate::testing::cluster_view;
         use shoal_cluster::view::SlotOwners;
         use shoal_cluster::{MachineMessage, NodeMessage, ViewAction};

@@ -1,7 +1,7 @@
 //! The stream for slow replicas, on disk while memory is short.
 //!
 //! ```text
-//!            first           stored    ordered       start of the backlog         end
+//!            first           stored   requested      start of the backlog         end
 //!  offset ─────┼───────────────┼──────────┼──────────────────┼─────────────────────┤
 //!              ├─ in the file ─┤ on its   │
 //!              │               │ way      │
@@ -47,7 +47,7 @@ struct File {
     /// The offsets of the picture above. `first` is the oldest one that a replica needs.
     first: u64,
     stored: u64,
-    ordered: u64,
+    requested: u64,
     operations: VecDeque<SpoolOperation>,
     /// A write has failed. The stored bytes can still be read.
     has_failed: bool,
@@ -104,7 +104,7 @@ impl StreamSpool {
         }
         // A replica that has come back with an older position reads from memory.
         file.first = file.first.max(replicas.oldest_position().unwrap_or(u64::MAX));
-        if file.first > file.ordered {
+        if file.first > file.requested {
             return self.close(below);
         }
         while let Some(operation) = file.next_read(below, replicas) {
@@ -118,7 +118,7 @@ impl StreamSpool {
         if is_allowed {
             file.write(below, until);
         }
-        if file.first >= file.ordered {
+        if file.first >= file.requested {
             self.close(below);
         }
     }
@@ -142,7 +142,7 @@ impl File {
             piece_bytes: share_bytes.clamp(PIECE_MIN_BYTES, PIECE_MAX_BYTES),
             first,
             stored: first,
-            ordered: first,
+            requested: first,
             operations: VecDeque::new(),
             has_failed: false,
         }
@@ -162,8 +162,8 @@ impl File {
         while !self.has_failed
             && self.operations.iter().filter(|operation| operation.reader.is_none()).count() < WRITES_MAX
         {
-            let offset = self.ordered;
-            let count = self.piece_at(self.ordered, until);
+            let offset = self.requested;
+            let count = self.piece_at(self.requested, until);
             // Few large writes are cheaper, and the stream is only freed in blocks.
             if until.saturating_sub(offset) < self.piece_bytes {
                 return;
@@ -179,7 +179,7 @@ impl File {
             }
             below.host.spool().submit(SpoolRequest::Write { position: self.position_of(offset), bytes });
             self.operations.push_back(SpoolOperation { reader: None, offset, count });
-            self.ordered += count;
+            self.requested += count;
         }
     }
 
@@ -217,7 +217,7 @@ impl File {
                 }
                 (None, Err(reason)) => {
                     self.has_failed = true;
-                    self.ordered = self.stored;
+                    self.requested = self.stored;
                     failure = Some(reason);
                 }
                 // The replica has disconnected.
