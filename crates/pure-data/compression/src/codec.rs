@@ -90,15 +90,15 @@ impl Default for Codec {
 impl Codec {
     /// The frame can be longer than the value. Returns `None` if zstd has no memory.
     ///
-    /// A new value can become an exemplar. `owner` is then a hash of its key. It is `None` for a value that
-    /// the codec has seen before.
-    pub fn compress(&mut self, plain: &[u8], owner: Option<u64>) -> Option<Frame<'_>> {
+    /// A new value can become an exemplar. `identity` is then a number that differs for other keys. It is
+    /// `None` for a value that the codec has seen before.
+    pub fn compress(&mut self, plain: &[u8], identity: Option<u64>) -> Option<Frame<'_>> {
         if let Some(features) = self.encode(plain, None)? {
             if let Some(number) = self.exemplars.find(&features, |_, member| !member.is_proven) {
                 self.try_new(number, plain)?;
-            } else if let Some(owner) = owner {
+            } else if let Some(identity) = identity {
                 let share = self.best.frame.len() as f32 / Exemplar::cost_bytes(plain) as f32;
-                if self.exemplars.has_room() && self.rents.pay(&features, owner as u16, share) {
+                if self.exemplars.has_room() && self.rents.pay(&features, identity as u16, share) {
                     self.exemplars.add(Exemplar::new(plain, &self.ledger), &features, &self.tables);
                 }
             }

@@ -25,16 +25,16 @@ struct Place {
     /// The bits of the feature that have not chosen the place.
     tag: u16,
     /// The last value with this feature. A value that is written again must not count as a similar one.
-    owner: u16,
+    identity: u16,
     rent: u16,
 }
 
 impl Rents {
     /// Records a value whose frame has this share of an exemplar's price. Returns whether to buy one.
-    pub fn pay(&mut self, features: &Features, owner: u16, frame_share: f32) -> bool {
+    pub fn pay(&mut self, features: &Features, identity: u16, frame_share: f32) -> bool {
         self.0.resize(PLACES, Place::default());
         let places = remembered(features).map(|feature| (self.0[place_of(feature)], tag_of(feature)));
-        let known = places.filter(|(place, tag)| place.tag == *tag && place.owner != owner);
+        let known = places.filter(|(place, tag)| place.tag == *tag && place.identity != identity);
         let mut rents = Vec::from_iter(known.map(|(place, _)| place.rent));
         rents.sort_unstable();
         let total = (rents.len() >= KNOWN_MIN).then(|| {
@@ -47,11 +47,11 @@ impl Rents {
         for feature in remembered(features) {
             let place = &mut self.0[place_of(feature)];
             if place.tag == tag_of(feature) {
-                place.owner = owner;
+                place.identity = identity;
                 place.rent =
                     if is_bought { 0 } else { total.map_or(place.rent, |total| total.ceil() as u16) };
             } else if place.rent == 0 {
-                *place = Place { tag: tag_of(feature), owner, rent: 0 };
+                *place = Place { tag: tag_of(feature), identity, rent: 0 };
             } else {
                 place.rent /= 2;
             }
@@ -64,7 +64,7 @@ impl Rents {
         self.0.resize(PLACES, Place::default());
         for feature in remembered(features) {
             let rent = (PRICE * earned_share) as u16;
-            self.0[place_of(feature)] = Place { tag: tag_of(feature), owner: 0, rent };
+            self.0[place_of(feature)] = Place { tag: tag_of(feature), identity: 0, rent };
         }
     }
 

@@ -66,7 +66,7 @@ impl OpenValues {
 
     pub fn add(&mut self, databases: &mut [Database], database: usize, handle: Handle, plain_bytes: usize) {
         let bytes = (plain_bytes + OVERHEAD_BYTES) as u64;
-        let is_recent = self.remember(handle.owner());
+        let is_recent = self.remember(handle.identity());
         let mut reprieves = 0;
         while let Some(first) = self.pop_excess(bytes) {
             let stays = first.visit(databases, |entry| {

@@ -45,8 +45,33 @@ pub(super) struct Treatment {
     recent_saved_bytes: u64,
     /// One bit for each database that the codec may have learned from. Several databases can share a bit.
     seen_databases: u64,
-    /// It gives each node an owner of its own.
-    nodes: u64,
+    /// The number of new nodes so far. It gives each one its own identity for the codec.
+    node_count: u64,
+}
+
+/// The reason why a value is compressed.
+#[derive(Clone, Copy)]
+enum Occasion {
+    /// The value has changed. It may become an exemplar for values with another identity.
+    New { identity: u64 },
+    /// The codec has seen the value before. Its new form may need `room_bytes` more than the present one.
+    Review { room_bytes: u64 },
+}
+
+impl Occasion {
+    fn identity(self) -> Option<u64> {
+        match self {
+            Self::New { identity } => Some(identity),
+            Self::Review { .. } => None,
+        }
+    }
+
+    fn room_bytes(self) -> u64 {
+        match self {
+            Self::New { .. } => 0,
+            Self::Review { room_bytes } => room_bytes,
+        }
+    }
 }
 
 /// The size of a value or a node.
@@ -102,8 +127,8 @@ impl Treatment {
 
     /// Tries a candidate. Returns the saved bytes.
     pub fn compress_new(&mut self, databases: &mut [Database], spot: Spot) -> u64 {
-        let owner = self.owner_of(spot);
-        let (before, after) = self.compress(databases, spot, Some(owner), 0);
+        let identity = self.identity_of(spot);
+        let (before, after) = self.compress(databases, spot, Occasion::New { identity });
         let saved_bytes = before.held_bytes().saturating_sub(after.held_bytes()) as u64;
         self.changed_bytes += after.held_bytes() as u64;
         self.recent_plain_bytes += before.plain_bytes as u64;
@@ -118,7 +143,7 @@ impl Treatment {
     /// Tries a value again that is not a candidate. The memory may grow by `room_bytes`, so that a retired
     /// dictionary or exemplar becomes free. Returns the saved bytes, which can be negative.
     pub fn review(&mut self, databases: &mut [Database], spot: Spot, room_bytes: u64) -> i64 {
-        let (before, after) = self.compress(databases, spot, None, room_bytes / 2);
+        let (before, after) = self.compress(databases, spot, Occasion::Review { room_bytes: room_bytes / 2 });
         // A review that saves much changes the samples, so a further cycle can gain more.
         self.changed_bytes += before.held_bytes().saturating_sub(after.held_bytes()) as u64;
         before.held_bytes() as i64 - after.held_bytes() as i64
@@ -156,38 +181,37 @@ impl Treatment {
         }
     }
 
-    fn owner_of(&mut self, spot: Spot) -> u64 {
-        self.nodes += u64::from(spot.node.is_some());
-        if spot.node.is_some() { self.nodes } else { spot.found.handle().owner() }
+    fn identity_of(&mut self, spot: Spot) -> u64 {
+        if spot.node.is_none() {
+            return spot.found.handle().identity();
+        }
+        self.node_count += 1;
+        self.node_count
     }
 
-    /// A value keeps its form if the new one would take more than `room_bytes` in addition. Returns the sizes
+    /// A value keeps its form if the new one needs more room than the occasion allows. Returns the sizes
     /// before and after.
-    fn compress(
-        &mut self,
-        databases: &mut [Database],
-        spot: Spot,
-        owner: Option<u64>,
-        room_bytes: u64,
-    ) -> (Sizes, Sizes) {
+    fn compress(&mut self, databases: &mut [Database], spot: Spot, occasion: Occasion) -> (Sizes, Sizes) {
         let database = &mut databases[spot.database];
         let before = sizes_of(&database.entry(spot.found), spot);
         let counted_bytes = self.codec.frame_bytes();
-        // Each copy of a shared value would get a new form of its own.
         let owners = owners_of(&database.entry(spot.found), spot);
-        let (owner, room_bytes) = if owners > 1 { (None, 0) } else { (owner, room_bytes) };
+        // Each owner of a shared value would get a new form of its own. So the value must not grow, and it
+        // does not count as a new one.
+        let occasion = if owners > 1 { Occasion::Review { room_bytes: 0 } } else { occasion };
         let is_eager = self.mode == Mode::Eager;
         let fits = |bytes: usize| {
-            is_eager || total_bytes(bytes, owners).saturating_sub(before.held_bytes()) as u64 <= room_bytes
+            let growth_bytes = total_bytes(bytes, owners).saturating_sub(before.held_bytes());
+            is_eager || growth_bytes as u64 <= occasion.room_bytes()
         };
         if let Some(node) = spot.node {
-            let block = self.new_block(&database.entry(spot.found), spot, owner);
+            let block = self.new_block(&database.entry(spot.found), spot, occasion);
             let is_taken = fits(block.as_ref().map_or(before.plain_bytes, Block::frame_bytes));
             database.reform_chain(spot.found, |chain| {
                 if is_taken { chain.close(node, block) } else { chain.keep(node) }
             });
         } else {
-            let replacement = self.new_entry(&database.entry(spot.found), spot, owner);
+            let replacement = self.new_entry(&database.entry(spot.found), spot, occasion);
             database.reform(spot.found, replacement.filter(|new| fits(sizes_of_whole(new).held_bytes())));
         }
         self.framed_bytes += self.codec.frame_bytes().wrapping_sub(counted_bytes).cast_signed();
@@ -197,20 +221,23 @@ impl Treatment {
     }
 
     /// Returns `None` if the node should be plain.
-    fn new_block(&mut self, entry: &Entry, spot: Spot, owner: Option<u64>) -> Option<Block> {
+    fn new_block(&mut self, entry: &Entry, spot: Spot, occasion: Occasion) -> Option<Block> {
         let plain = bytes_of(entry, spot).filter(|plain| self.is_promising(plain))?;
         self.begin(spot, plain.len());
-        let block = Block::new(self.codec.compress(&plain, owner)?, plain.len());
+        let block = Block::new(self.codec.compress(&plain, occasion.identity())?, plain.len());
         self.is_worthwhile(entry, plain.len(), block.frame_bytes()).then_some(block)
     }
 
     /// Returns `None` if the entry should stay plain.
-    fn new_entry(&mut self, entry: &Entry, spot: Spot, owner: Option<u64>) -> Option<Entry> {
+    fn new_entry(&mut self, entry: &Entry, spot: Spot, occasion: Occasion) -> Option<Entry> {
         let flat = flat_of(entry)?;
         let mut compressed = None;
         if self.is_promising(&flat.bytes) {
             self.begin(spot, flat.bytes.len());
-            compressed = self.codec.compress(&flat.bytes, owner).and_then(|frame| flat.to_compressed(frame));
+            compressed = self
+                .codec
+                .compress(&flat.bytes, occasion.identity())
+                .and_then(|frame| flat.to_compressed(frame));
         }
         let is_worthwhile =
             |new: &Entry| self.is_worthwhile(entry, flat.bytes.len(), sizes_of(new, spot).held_bytes());

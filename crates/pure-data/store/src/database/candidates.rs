@@ -55,7 +55,7 @@ impl Handle {
     }
 
     /// A number that differs for different keys.
-    pub fn owner(self) -> u64 {
+    pub fn identity(self) -> u64 {
         self.0 / u64::from(SLOT_COUNT)
     }
 }
