@@ -121,7 +121,7 @@ impl Pieces {
         for piece in other.iter() {
             match piece {
                 Piece::Shared(value) if self.shared_bytes + value.len() <= shared_max_bytes => {
-                    self.share(value)
+                    self.share(value);
                 }
                 piece => self.extend(piece.bytes()),
             }

@@ -435,7 +435,7 @@ impl ClientService for Node {
     ) {
         if matches!(link, NodeLink::Primary(_)) {
             self.with_replica_link(now, host, |link, below, _| {
-                link.connection.receive_large_value(below, handle, read)
+                link.connection.receive_large_value(below, handle, read);
             });
         }
     }

@@ -244,7 +244,8 @@ impl<L: Copy + Send + 'static> Sockets<L> {
             self.connections.resize_with(index + 1, || None);
         }
         let may_have_input = stream.may_have_more();
-        let connection = Connection { may_have_input, ..Connection::new(stream, handle, link) };
+        let mut connection = Connection::new(stream, handle, link);
+        connection.may_have_input = may_have_input;
         self.connections[index] = Some(Box::new(connection));
         self.watch_connection(handle);
         if may_have_input {

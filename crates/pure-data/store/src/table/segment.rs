@@ -735,9 +735,7 @@ const fn full_at(buckets: usize) -> usize {
 /// The smallest size that holds this many items without being more than full.
 fn size_for(items: usize) -> usize {
     let size = SIZES.iter().copied().map(usize::from).find(|&size| full_at(size) >= items);
-    size.unwrap_or_else(|| {
-        // No segment has more items than the largest size allows.
-        // A split does not add items, and a merge joins only small halves.
-        MAX_BUCKETS
-    })
+    // No segment has more items than the largest size allows.
+    // A split does not add items, and a merge joins only small halves.
+    size.unwrap_or(MAX_BUCKETS)
 }

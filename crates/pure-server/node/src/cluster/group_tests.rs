@@ -32,7 +32,7 @@ fn each_command_of_a_group_gets_its_own_reply() {
     shards.coordinator.check("SET k2 v", "+OK");
     let readers = send_together(shards, ["MGET a k2 k1", "EXISTS k1 k2 k1", "MGET k2 a"]);
     assert_eq!(replies_of(shards, readers), [r#"["z", "v", "y"]"#, ":3", r#"["v", "z"]"#]);
-    assert_eq!(shards.coordinator.node.base.stats().span_retries, 0);
+    assert_eq!(shards.coordinator.node.base.stats().coordinator.span_retries, 0);
 }
 
 #[test]
@@ -44,6 +44,6 @@ fn the_commands_of_a_failed_group_continue_alone() {
     (0..2).for_each(|_| shards.exchange());
     shards.other.check("SPAN ABORT 1-1", "+OK");
     assert_eq!(replies_of(shards, clients), [":1", ":0"]);
-    let retries = shards.coordinator.node.base.stats().span_retries;
+    let retries = shards.coordinator.node.base.stats().coordinator.span_retries;
     assert_eq!(retries, 2, "the group and then the first command have met the lock");
 }
