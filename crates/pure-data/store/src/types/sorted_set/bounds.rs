@@ -141,7 +141,7 @@ impl Target for Edge<'_> {
         }
     }
 
-    #[inline]
+    #[inline(always)]
     fn is_behind(&self, link: &Link) -> bool {
         match (self.interval, self.is_end) {
             (Interval::Score(range), false) => !range.min.is_reached_by(link.score()),

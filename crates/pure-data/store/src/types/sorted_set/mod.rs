@@ -230,8 +230,8 @@ impl SortedSet {
         match self {
             Self::Packed(listpack) => packed::interval(listpack, interval, backwards, offset),
             Self::Tree(tree) => {
-                let start = tree.count_before(&Edge { interval, is_end: false });
-                let end = tree.count_before(&Edge { interval, is_end: true });
+                let edge = |is_end| Edge { interval, is_end };
+                let Range { start, end } = tree.counts_before(&edge(false), &edge(true));
                 if end.saturating_sub(start) <= offset {
                     start..start
                 } else if backwards {

@@ -337,13 +337,34 @@ impl Node {
 
     /// The number of elements before a place.
     pub fn count_before(&self, target: &impl Target) -> usize {
+        let (leaf, count) = self.leaf_for(target);
+        count + leaf.position(target)
+    }
+
+    /// The numbers of elements before two places. A short range usually needs only one descent.
+    pub fn counts_before<T: Target>(&self, start: &T, end: &T) -> Range<usize> {
+        let (leaf, count) = self.leaf_for(start);
+        let first = count + leaf.position(start);
+        // Members are in order only if their scores are equal, so their result may depend on the descent.
+        if end.score().is_some() {
+            let inside = leaf.position(end);
+            if inside > 0 && inside < leaf.links.len() {
+                return first..count + inside;
+            }
+        }
+        first..self.count_before(end)
+    }
+
+    /// The leaf of a place, and the number of elements before this leaf.
+    #[inline]
+    fn leaf_for(&self, target: &impl Target) -> (&Leaf, usize) {
         let mut node = self;
         let mut count = 0;
         loop {
             match node {
                 Self::Leaf(leaf) => {
                     leaf.prefetch();
-                    return count + leaf.position(target);
+                    return (leaf, count);
                 }
                 Self::Inner(inner) => {
                     let index = inner.child_for(target);

@@ -187,9 +187,9 @@ impl Tree {
         Some((self.root.count_before(&scored.place(false)), scored.score()))
     }
 
-    /// The number of elements before a place.
-    pub fn count_before(&self, target: &impl Target) -> usize {
-        self.root.count_before(target)
+    /// The numbers of elements before two places.
+    pub fn counts_before<T: Target>(&self, start: &T, end: &T) -> Range<usize> {
+        self.root.counts_before(start, end)
     }
 
     /// The elements with these indexes, in order, from either end.
