@@ -21,7 +21,7 @@ mod pack;
 
 pub use pack::Pack;
 
-use shoal_protocol::size_class;
+use shoal_protocol::{copying, size_class};
 use std::alloc::{Layout, alloc, dealloc, handle_alloc_error, realloc};
 use std::fmt;
 use std::ops::{Deref, DerefMut};
@@ -80,7 +80,7 @@ unsafe fn write_pieces(mut to: *mut u8, pieces: &[&[u8]]) -> *mut u8 {
             match piece {
                 // Listpack elements have many single-byte pieces. A direct write is faster than a call.
                 [byte] => to.write(*byte),
-                _ => std::ptr::copy_nonoverlapping(piece.as_ptr(), to, piece.len()),
+                _ => copying::fill(std::slice::from_raw_parts_mut(to.cast(), piece.len()), piece),
             }
             to = to.add(piece.len());
         }
@@ -101,8 +101,7 @@ impl ThinBytes {
         // SAFETY: the block has space for the length word and all bytes.
         unsafe {
             block.cast::<u32>().write(bytes.len() as u32);
-            let to = block.as_ptr().add(LENGTH_BYTES);
-            std::ptr::copy_nonoverlapping(bytes.as_ptr(), to, bytes.len());
+            write_pieces(block.as_ptr().add(LENGTH_BYTES), &[bytes]);
         }
         Self { block }
     }

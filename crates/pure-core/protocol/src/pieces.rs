@@ -102,7 +102,7 @@ impl Pieces {
 
     #[inline]
     pub fn extend(&mut self, bytes: &[u8]) {
-        self.own.extend_from_slice(bytes);
+        crate::copying::append(&mut self.own, bytes);
     }
 
     /// Appends a reference to a value.

@@ -189,7 +189,7 @@ impl<'a> Reply<'a> {
         self.header(b'$', bytes.len() as i64);
         if bytes.len() < buffer::BLOCK_BYTES {
             self.output.tail.reserve(bytes.len() + 2);
-            self.output.tail.extend_from_slice(bytes);
+            crate::copying::append(&mut self.output.tail, bytes);
         } else {
             self.output.extend_long(bytes);
         }

@@ -25,6 +25,11 @@ const WRITTEN_BYTES: usize = 64 * 1024;
 /// Records need this much space in addition to their content.
 const RECORD_BYTES: usize = 16 * 1024;
 const RECORD_OVERHEAD_BYTES: usize = 64;
+/// Unused bytes before the input and the output of rustls. It copies each record twice, and without them, both
+/// copies would meet the slow case that `copying.rs` of `shoal-protocol` describes.
+const GAP_BYTES: usize = 256;
+/// A shorter write is not affected by that.
+const SHORT_WRITE_BYTES: usize = 2000;
 
 thread_local! {
     /// The buffers of all connections of a thread. Between calls, a connection keeps only incomplete data.
@@ -298,7 +303,11 @@ impl<S: Read + Write> TlsStream<S> {
     }
 
     fn flush_unsent(&mut self) -> io::Result<()> {
-        let mut sent = 0;
+        self.flush_after(0)
+    }
+
+    /// Sends `unsent` without its first `sent` bytes.
+    fn flush_after(&mut self, mut sent: usize) -> io::Result<()> {
         let result = loop {
             if sent == self.unsent.len() {
                 break Ok(());
@@ -318,16 +327,19 @@ impl<S: Read + Write> TlsStream<S> {
         result
     }
 
-    /// Encrypts bytes and sends them.
+    /// Encrypts at most [`WRITTEN_BYTES`] and sends them. All earlier bytes have left.
     fn send(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let bytes = &bytes[..bytes.len().min(WRITTEN_BYTES)];
         if bytes.is_empty() {
             return Ok(0);
         }
         self.wear.add(bytes.len(), bytes.len().div_ceil(RECORD_BYTES));
         self.wear.check(self.session.state().negotiated_cipher_suite())?;
-        self.session.write_records(bytes, &mut self.incomplete, &mut self.unsent)?;
-        match self.flush_unsent() {
+        let gap_bytes = if bytes.len() > RECORD_BYTES { GAP_BYTES } else { 0 };
+        let mut records = vec![0; gap_bytes];
+        self.session.write_records(bytes, &mut self.incomplete, &mut records)?;
+        debug_assert!(self.unsent.is_empty());
+        self.unsent = records;
+        match self.flush_after(gap_bytes) {
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                 self.unreported = bytes.len();
                 Err(error)
@@ -379,6 +391,9 @@ impl<S: Read + Write> Read for TlsStream<S> {
 
 impl<S: Read + Write> Write for TlsStream<S> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        if bytes.len() > SHORT_WRITE_BYTES {
+            return self.write_vectored(&[IoSlice::new(bytes)]);
+        }
         match self.prepare_write(bytes.len())? {
             0 => self.send(bytes),
             reported => Ok(reported),
@@ -392,12 +407,12 @@ impl<S: Read + Write> Write for TlsStream<S> {
             reported => return Ok(reported),
         }
         let mut joined = SCRATCH.with_borrow_mut(|scratch| std::mem::take(&mut scratch.joined));
-        joined.clear();
+        joined.resize(GAP_BYTES, 0);
         for slice in slices {
-            let room = WRITTEN_BYTES - joined.len();
+            let room = GAP_BYTES + WRITTEN_BYTES - joined.len();
             joined.extend_from_slice(&slice[..slice.len().min(room)]);
         }
-        let result = self.send(&joined);
+        let result = self.send(&joined[GAP_BYTES..]);
         SCRATCH.with_borrow_mut(|scratch| scratch.joined = joined);
         result
     }

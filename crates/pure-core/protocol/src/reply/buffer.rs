@@ -171,7 +171,7 @@ impl OutputBuffer {
     /// Appends bytes.
     #[inline]
     pub fn extend(&mut self, bytes: &[u8]) {
-        self.tail.extend_from_slice(bytes);
+        crate::copying::append(&mut self.tail, bytes);
         if self.tail.len() >= BLOCK_BYTES {
             self.seal();
         }

@@ -34,6 +34,15 @@ const fn layout_for(length: usize) -> Layout {
     unsafe { Layout::from_size_align_unchecked(size_class(length), ALIGNMENT) }
 }
 
+/// # Safety
+/// `to` must have space for the bytes, which must not overlap this space.
+#[inline]
+unsafe fn write_bytes(to: *mut u8, bytes: &[u8]) {
+    // SAFETY: the caller guarantees the space, and it need not be initialised.
+    let room = unsafe { std::slice::from_raw_parts_mut(to.cast(), bytes.len()) };
+    shoal_protocol::copying::fill(room, bytes);
+}
+
 fn allocate(length: usize) -> NonNull<u8> {
     let layout = layout_for(length);
     // SAFETY: the layout is not empty, because it includes at least one length.
@@ -109,8 +118,7 @@ impl ElementBlock {
         // SAFETY: the new block has space for the prefix and the bytes.
         unsafe {
             Lead::write(block, prefix);
-            let to = block.as_ptr().add(prefix.own);
-            std::ptr::copy_nonoverlapping(bytes.as_ptr(), to, bytes.len());
+            write_bytes(block.as_ptr().add(prefix.own), bytes);
         }
         Self { block }
     }
@@ -233,7 +241,7 @@ impl Field {
             parts.value.write(block.add(parts.name.own));
             let to = block.as_ptr();
             std::ptr::copy_nonoverlapping(name.as_ptr(), to.add(parts.name_at()), name.len());
-            std::ptr::copy_nonoverlapping(value.as_ptr(), to.add(parts.value_at()), value.len());
+            write_bytes(to.add(parts.value_at()), value);
         }
         Self { block }
     }
@@ -293,8 +301,7 @@ impl Field {
         // The prefixes and the name are at their old positions.
         unsafe {
             after.value.write(self.block.add(after.name.own));
-            let to = self.block.as_ptr().add(after.value_at());
-            std::ptr::copy_nonoverlapping(value.as_ptr(), to, value.len());
+            write_bytes(self.block.as_ptr().add(after.value_at()), value);
         }
     }
 
