@@ -11,8 +11,9 @@
 //! Offsets count bytes from 1, as in PSYNC. `end` is the offset of the next byte. A reader is only an offset.
 //! The owner calls [`Stream::trim`] with the oldest offset that is still needed.
 //!
-//! A large value is not copied. Its block is the one that has received it, and that its key holds too. A write
-//! can span several blocks, but `kept_from` is always the start of a write, so commands can be read from there.
+//! A large value is not copied. Its block is the one that has received it, and that its key holds too. A
+//! write can span several blocks, but `kept_from` is always the start of a write, so commands can be read
+//! from there.
 
 use shoal_protocol::{Piece, Pieces, SharedBytes, block_bytes};
 use std::collections::VecDeque;
@@ -203,8 +204,8 @@ impl Stream {
             .collect()
     }
 
-    /// Fills the last block, and puts the rest into a new one. `first_write` is the offset of these bytes, if a
-    /// write begins with them.
+    /// Fills the last block, and puts the rest into a new one. `first_write` is the offset of these bytes, if
+    /// a write begins with them.
     #[inline]
     fn copy(&mut self, mut bytes: &[u8], mut first_write: Option<u64>) {
         if let Some(Block { content: Content::Own(own), first_write: known, .. }) = self.blocks.back_mut()

@@ -210,8 +210,8 @@ pub trait ClientService: Service<Host: CoreHost> {
         true
     }
 
-    /// If the next bytes of a link continue a large value, lets `read` append at most the given number of them
-    /// to its block. That saves a copy. [`ClientService::link_input`] follows if any bytes have arrived.
+    /// If the next bytes of a link continue a large value, lets `read` append at most the given number of
+    /// them to its block. That saves a copy. [`ClientService::link_input`] follows if any bytes have arrived.
     fn receive_large_value(
         &mut self,
         _now: Now,

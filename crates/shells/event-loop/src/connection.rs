@@ -277,7 +277,7 @@ impl Write for Stream {
 pub(crate) struct Received {
     pub offered_bytes: usize,
     pub result: io::Result<usize>,
-    /// The part of the result that has gone into the buffer, and not into the block of a large value.
+    /// The part of the result that is in the buffer, and not in the block of a large value.
     pub buffered_bytes: usize,
 }
 
@@ -338,8 +338,8 @@ pub struct Connection<L> {
     pub is_queued: bool,
     /// The client had much work the last time, so its next work waits in the queue.
     pub is_greedy: bool,
-    /// The last read was one of a large value. The next request probably has one too, so only its beginning is
-    /// read into the buffer.
+    /// The last read was one of a large value. The next request probably has one too, so only its beginning
+    /// is read into the buffer.
     expects_large_value: bool,
     /// The socket accepts no more bytes until an event reports that it is writable.
     pub is_write_blocked: bool,

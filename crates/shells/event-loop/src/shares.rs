@@ -100,7 +100,8 @@ pub(crate) struct Slice {
 }
 
 impl Slice {
-    /// `receivers` counts the other connections that have got their first output of the turn from this client.
+    /// `receivers` counts the other connections that have got their first output of the turn from this
+    /// client.
     #[inline]
     pub fn is_over(&self, receivers: impl FnOnce() -> usize) -> bool {
         self.now_us >= self.until_us

@@ -25,8 +25,8 @@ const WRITTEN_BYTES: usize = 64 * 1024;
 /// Records need this much space in addition to their content.
 const RECORD_BYTES: usize = 16 * 1024;
 const RECORD_OVERHEAD_BYTES: usize = 64;
-/// Unused bytes before the input and the output of rustls. It copies each record twice, and without them, both
-/// copies would meet the slow case that `copying.rs` of `shoal-protocol` describes.
+/// Unused bytes before the input and the output of rustls. It copies each record twice, and without them,
+/// both copies would meet the slow case that `copying.rs` of `shoal-protocol` describes.
 const GAP_BYTES: usize = 256;
 /// A shorter write is not affected by that.
 const SHORT_WRITE_BYTES: usize = 2000;

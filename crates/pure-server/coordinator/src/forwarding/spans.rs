@@ -390,7 +390,8 @@ impl Forwarding {
         Some(if is_watch { OperationKind::Watch } else { OperationKind::Command })
     }
 
-    /// Whether the relay splits a request among several slots. Its first key then does not show where it goes.
+    /// Whether the relay splits a request among several slots. Its first key then does not show where it
+    /// goes.
     pub(super) fn is_sent_in_parts(
         &self,
         base: &(impl Base + ?Sized),

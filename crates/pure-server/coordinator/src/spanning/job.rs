@@ -509,8 +509,8 @@ impl Job {
         State::Errand(Errand::give_way(below, tools, self.owner(), peer, &message))
     }
 
-    /// The next attempt begins at once, and waits for its locks. A run also reports a wrong guess, or a script
-    /// that needs all slots, as a conflict.
+    /// The next attempt begins at once, and waits for its locks. A run also reports a wrong guess, or a
+    /// script that needs all slots, as a conflict.
     fn after_conflict(&mut self, below: &mut Below<'_>, tools: &mut Tools, run: &Run) -> State {
         below.stats_mut().span_retries += 1;
         self.locks.record_conflict(&run.slots);

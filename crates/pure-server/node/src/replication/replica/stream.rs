@@ -23,8 +23,8 @@ pub(crate) enum Stop {
 pub(super) struct Incoming {
     handle: Handle,
     reader: RequestReader,
-    /// The received bytes that are not applied yet, exactly as they have arrived. While the reader is in a large
-    /// value, they end before it. The complete value is shared with the reader.
+    /// The received bytes that are not applied yet, exactly as they have arrived. While the reader is in a
+    /// large value, they end before it. The complete value is shared with the reader.
     unapplied: Pieces,
     is_in_large_value: bool,
     /// A pause delays the next command of the stream.
