@@ -6,6 +6,7 @@
 
 mod cells;
 mod load;
+pub mod passages;
 mod setup;
 
 use super::Size;

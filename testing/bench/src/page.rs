@@ -3,6 +3,7 @@
 //! A passage is between the lines `<!-- begin NAME -->` and `<!-- end NAME -->`. People write the rest of a document.
 
 use crate::chart::{self, grouped};
+use crate::grid::passages;
 use crate::queues::{LIBRARIES, SETUPS};
 use crate::results::{self, Record};
 use shoal_harness::{Outcome, workspace};
@@ -77,7 +78,10 @@ fn files(records: &[Record<'_>]) -> Outcome<Vec<(String, String)>> {
             ("disk-tier", table_of(records, "disk-tier")),
             ("disk-tier-routes", table_of(records, "disk-tier-routes")),
             ("workloads", table_of(records, "workloads")),
+            ("grid", of_grid(records, passages::medians)),
+            ("grid-behind", of_grid(records, passages::cells_behind)),
             ("headline", headline(records)),
+            ("expiry", table_of(records, "expiry")),
             ("failover", table_of(records, "failover")),
         ],
     )?;
@@ -123,6 +127,11 @@ fn headline(records: &[Record<'_>]) -> String {
         _ => None,
     });
     table(&rows.collect::<Vec<_>>())
+}
+
+fn of_grid(records: &[Record<'_>], table: fn(&[Record<'_>]) -> String) -> String {
+    let rows = Vec::from_iter(of_part(records, "grid"));
+    rows.first().map(|first| format!("{}\n{}\n", table(&rows), origin(first))).unwrap_or_default()
 }
 
 fn summary(records: &[Record<'_>]) -> String {

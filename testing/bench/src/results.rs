@@ -28,6 +28,7 @@ pub struct Record<'a> {
     pub ours: &'a str,
     theirs: &'a str,
     peers: &'a str,
+    pub ratio: &'a str,
     pub date: &'a str,
     pub machine: &'a str,
     pub profile: &'a str,
@@ -57,7 +58,7 @@ pub fn read() -> Outcome<String> {
 pub fn parse(text: &str) -> Outcome<Vec<Record<'_>>> {
     let mut records = Vec::new();
     for (index, line) in text.lines().enumerate().skip(1) {
-        let [part, figure, unit, ours, theirs, peers, _ratio, _limit, _verdict, date, machine, profile] =
+        let [part, figure, unit, ours, theirs, peers, ratio, _limit, _verdict, date, machine, profile] =
             line.split('\t').collect::<Vec<_>>()[..]
         else {
             return Err(format!(
@@ -65,7 +66,7 @@ pub fn parse(text: &str) -> Outcome<Vec<Record<'_>>> {
                 index + 1
             ));
         };
-        records.push(Record { part, figure, unit, ours, theirs, peers, date, machine, profile });
+        records.push(Record { part, figure, unit, ours, theirs, peers, ratio, date, machine, profile });
     }
     Ok(records)
 }

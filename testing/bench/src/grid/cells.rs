@@ -57,11 +57,7 @@ impl Family {
 
 impl Cell {
     pub fn name(&self) -> String {
-        let size = match self.value_bytes {
-            bytes @ ..1000 => format!("{bytes} bytes"),
-            bytes @ ..1_000_000 => format!("{} KB", bytes / 1000),
-            bytes => format!("{} MB", bytes / 1_000_000),
-        };
+        let size = size_name(self.value_bytes);
         let pipeline =
             if self.pipeline == 1 { "no pipeline".to_owned() } else { format!("-P {}", self.pipeline) };
         format!("{} of {size}, {}, {pipeline}", self.command(), self.setup.name())
@@ -110,6 +106,14 @@ impl Cell {
 
     fn templates(&self) -> &'static [&'static str] {
         if self.is_write { self.family.write } else { std::slice::from_ref(&self.family.read) }
+    }
+}
+
+pub fn size_name(bytes: usize) -> String {
+    match bytes {
+        ..1000 => format!("{bytes} bytes"),
+        1000..1_000_000 => format!("{} KB", bytes / 1000),
+        _ => format!("{} MB", bytes / 1_000_000),
     }
 }
 
