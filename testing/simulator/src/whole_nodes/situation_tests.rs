@@ -91,6 +91,17 @@ fn a_coordinator_that_hears_nothing_keeps_no_slots_locked() {
 }
 
 #[test]
+fn commands_that_share_a_span_stay_atomic_if_it_fails() {
+    check_plan("a group of commands fails", 3, |_| {
+        let mut plan = plan_with(fault(Fault::Kill, &[PRIMARY], OUTAGE_MAX_US));
+        plan.promise = Promise::Asynchronous;
+        plan.settings.directives.push(FORWARDING);
+        plan.settings.has_banks = true;
+        plan
+    });
+}
+
+#[test]
 fn a_founder_that_is_cut_off_keeps_its_members() {
     check_seed("replicas miss a founder before they know of the founding", 4_001_839);
 }

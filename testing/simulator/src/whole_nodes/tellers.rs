@@ -81,12 +81,30 @@ impl Tellers {
 
     /// Lets the first client, which must be idle, send one request to a forwarding port.
     pub fn order(&mut self, network: &mut Network, kind: Kind, node: usize) {
+        self.send_patiently(0, network, kind, node);
+        self.imitate(network, kind, node);
+    }
+
+    fn send_patiently(&mut self, position: usize, network: &mut Network, kind: Kind, node: usize) {
         let Some(bank) = self.banks.last_mut() else { return };
         let now_us = network.now_us();
         let request = bank.begin(kind, Port::Forwarding, &mut network.rng, now_us);
-        self.tellers[0].send(network, node, request);
-        self.tellers[0].due_us = now_us + LONG_TIMEOUT_US;
-        network.wake(Actor::Client(TELLERS.start), now_us + LONG_TIMEOUT_US);
+        self.tellers[position].send(network, node, request);
+        self.tellers[position].due_us = now_us + LONG_TIMEOUT_US;
+        network.wake(Actor::Client(TELLERS.start + position), now_us + LONG_TIMEOUT_US);
+    }
+
+    /// Often lets all idle clients send MGET or MSET to the same node too, so that their commands share a span.
+    fn imitate(&mut self, network: &mut Network, kind: Kind, node: usize) {
+        if !matches!(kind, Kind::SetMany | Kind::ReadByMget) || network.rng.chance(1, 3) {
+            return;
+        }
+        for position in 0..FIRST_ORDINARY - TELLERS.start {
+            let has_room = self.banks.last().is_some_and(|bank| !bank.is_full());
+            if has_room && self.tellers[position].request.is_none() {
+                self.send_patiently(position, network, kind, node);
+            }
+        }
     }
 
     pub fn run(&mut self, index: usize, nodes: &[usize], network: &mut Network, journal: &mut Journal) {
@@ -125,6 +143,7 @@ impl Tellers {
         };
         let node = known.unwrap_or_else(|| nodes[rng.index(nodes.len())]);
         teller.send(network, node, request);
+        self.imitate(network, kind, node);
         true
     }
 

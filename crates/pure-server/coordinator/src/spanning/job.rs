@@ -41,7 +41,7 @@ use shoal_protocol::encoded::is_null;
 use shoal_protocol::{ErrorCode, SlotRanges};
 use shoal_server_core::{Handle, Session};
 use shoal_spanning::{CodedError, Failure, Message, Peer, Verb};
-use shoal_state_machine::Monotonic;
+use shoal_state_machine::{Monotonic, record_situation};
 use shoal_upstream::FAILOVER_MS;
 use shoal_upstream::resending::{Effect, may_send_again};
 use std::collections::VecDeque;
@@ -453,6 +453,7 @@ impl Job {
         run: &Run,
         failure: Failure,
     ) -> State {
+        record_situation("a group of commands fails", || true);
         // These failures may concern only one command. The others must neither wait nor get its error.
         if matches!(failure, Failure::Conflict | Failure::Reserved(_) | Failure::Refused(_)) {
             node.below().stats_mut().span_retries += 1;
