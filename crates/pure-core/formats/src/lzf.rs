@@ -183,8 +183,9 @@ fn next_match(input: &[u8], mut at: usize, places: &mut [u16]) -> Option<Match> 
 /// The length of `places` is a power of two.
 #[inline(always)]
 fn replace_place(places: &mut [u16], word: u64, at: usize) -> usize {
-    // The shift of the factor removes the fourth byte.
-    let hash = (word as u32).wrapping_mul(0x9e37_79b1 << 8) >> (u32::BITS - HASH_BITS_MAX);
+    // Only the highest bits of the product depend on all three bytes.
+    let bytes = (word as u32).swap_bytes() >> 8;
+    let hash = bytes.wrapping_mul(0x9e37_79b1) >> (u32::BITS - places.len().ilog2());
     std::mem::replace(&mut places[hash as usize & (places.len() - 1)], at as u16).into()
 }
 
