@@ -13,7 +13,7 @@ jobs:
   packages:
     runs-on: ubuntu-24.04
     # The Debian package needs a C library as new as that of its build, so the build uses Debian 12.
-    container: rust:1.95-bookworm
+    container: rust:1.100-bookworm
     timeout-minutes: 120
     strategy:
       matrix:
@@ -44,7 +44,7 @@ jobs:
 
   manual:
     runs-on: ubuntu-24.04
-    container: rust:1.95-bookworm
+    container: rust:1.100-bookworm
     timeout-minutes: 30
     steps:
       - uses: actions/checkout@v6

@@ -5,7 +5,7 @@
 use crate::package::architecture::{Architecture, Library, require};
 use shoal_client::{Address, Client, Timeouts};
 use shoal_diff::Choice;
-use shoal_harness::{Daemon, LATER, Outcome, Port, conda, field, process, tools, trial, workspace};
+use shoal_harness::{Daemon, LATER, Outcome, Port, field, process, tools, trial, workspace};
 use shoal_protocol::value::Value;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
@@ -17,8 +17,6 @@ const PAGE_BYTES: [usize; 3] = [4 << 10, 16 << 10, 64 << 10];
 /// The emulated processor. The default one has the vector instructions SVE. With pages above 4 KiB, qemu 7.2 reports wrong
 /// memory faults for them.
 const PROCESSOR: &str = "neoverse-n1";
-/// The compiler for machines whose own one lacks the standard library for Arm.
-const RUST: [&str; 2] = ["rust=1.96.0", "rust-std-aarch64-unknown-linux-gnu=1.96.0"];
 /// The number of keys, and of elements in each collection. Tables prefetch from 4096 items on.
 const ITEMS: usize = 5000;
 const PIPELINE: usize = 500;
@@ -78,10 +76,7 @@ fn build() -> Outcome<PathBuf> {
     cargo.args(["build", "--package", "shoal", "--bin", "shoal"]).env("CARGO_INCREMENTAL", "0");
     let mut directory = workspace::target_directory()?;
     if !ARM.has_standard_library(Library::Gnu) {
-        let rust = conda::environment("rust-arm", &RUST)
-            .map_err(|error| format!("{error}\nor run `rustup target add {}`", ARM.target(Library::Gnu)))?;
-        directory.push("arm");
-        cargo.env("RUSTC", rust.join("bin/rustc")).arg("--target-dir").arg(&directory);
+        process::run(Command::new("rustup").args(["target", "add", &ARM.target(Library::Gnu)]))?;
     }
     directory.push(ARM.select(Library::Gnu, &mut cargo));
     process::run(&mut cargo)?;

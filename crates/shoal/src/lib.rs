@@ -13,3 +13,7 @@ mod sides;
 mod slabs;
 
 pub use shoal_process::allocator::Jemalloc;
+
+// Only a long test uses this client, and cargo would call it unused.
+#[cfg(feature = "long-tests")]
+use redis as _;

@@ -283,7 +283,7 @@ fn fields(value: &Value) -> Vec<(String, &Value)> {
     let name = |value: &Value| value.as_text().unwrap_or_default().into_owned();
     match value {
         Value::Map(pairs) => pairs.iter().map(|(key, value)| (name(key), value)).collect(),
-        Value::Array(flat) => flat.chunks_exact(2).map(|pair| (name(&pair[0]), &pair[1])).collect(),
+        Value::Array(flat) => flat.as_chunks().0.iter().map(|[key, value]| (name(key), value)).collect(),
         _ => Vec::new(),
     }
 }

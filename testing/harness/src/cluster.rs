@@ -75,13 +75,13 @@ impl Cluster {
     /// Forms a cluster. The first `primaries` nodes share the slots, and the other nodes become their replicas in turn. Returns
     /// when the cluster [is ready](Self::wait_until_ready).
     pub fn join(&self, primaries: usize) {
-        for index in 0..primaries {
+        for (index, node) in self.nodes[..primaries].iter().enumerate() {
             let (first, last) = share(index, primaries);
-            let reply = self.nodes[index].call(&["CLUSTER", "ADDSLOTSRANGE", &first, &last]);
+            let reply = node.call(&["CLUSTER", "ADDSLOTSRANGE", &first, &last]);
             assert_eq!(reply, "OK");
             let epoch = (index + 1).to_string();
             // `--cluster create` does the same. Nodes with equal epochs would change them at some later time.
-            self.nodes[index].call(&["CLUSTER", "SET-CONFIG-EPOCH", &epoch]);
+            node.call(&["CLUSTER", "SET-CONFIG-EPOCH", &epoch]);
         }
         self.meet();
         for index in primaries..self.nodes.len() {

@@ -37,7 +37,7 @@ pub fn is_available() -> bool {
     succeeds("micromamba", &["--version"])
 }
 
-/// Returns a directory with these packages, such as `rust=1.94.0`. Installs them if the directory is missing or incomplete.
+/// Returns a directory with these packages, such as `redis-server=8.8.0`. Installs them if the directory is missing or incomplete.
 ///
 /// # Errors
 /// micromamba is missing, or cannot install the packages.

@@ -1,19 +1,17 @@
 //! Compiles the code for macOS on a machine with Linux.
 
 use super::steps::output_of;
-use shoal_harness::{Outcome, conda, workspace};
+use shoal_harness::{Outcome, workspace};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 const TARGET: &str = "aarch64-apple-darwin";
-/// A standard library works only with the compiler of its version.
-const RUST: [&str; 2] = ["rust=1.96.0", "rust-std-aarch64-apple-darwin=1.96.0"];
 
 /// Checks all Rust code with its tests, and compiles AWS-LC and Lua. Links only the crate with the calls of macOS, because the
 /// program also needs frameworks that only Apple's SDK has.
 pub fn compile() -> Outcome<String> {
-    let rust = conda::environment("rust-macos", &RUST)?;
+    output_of(Command::new("rustup").args(["target", "add", TARGET]))?;
     let tools = workspace::root().join("xtask/macos");
     let directory = workspace::target_directory()?.join("macos");
     let zig = install_zig(&tools.join("requirements.txt"), &directory.join("python"))?;
@@ -26,7 +24,7 @@ pub fn compile() -> Outcome<String> {
     ] {
         let mut cargo = workspace::cargo();
         cargo.args(words.split(' ')).args(["--quiet", "--target", TARGET, "--target-dir"]).arg(&directory);
-        cargo.env("RUSTC", rust.join("bin/rustc")).env("CARGO_INCREMENTAL", "0");
+        cargo.env("CARGO_INCREMENTAL", "0");
         cargo.env("ZIG", &zig).env("ZIG_GLOBAL_CACHE_DIR", directory.join("zig"));
         cargo.env("JEMALLOC_OVERRIDE", &jemalloc);
         cargo.env("CC_aarch64_apple_darwin", tools.join("cc"));
@@ -43,7 +41,7 @@ fn install_zig(requirements: &Path, directory: &Path) -> Outcome<PathBuf> {
     let stamp = directory.join("installed-from");
     if fs::read(&stamp).ok() != fs::read(requirements).ok() {
         let _ = fs::remove_dir_all(directory);
-        let mut pip = Command::new("/usr/bin/python3");
+        let mut pip = Command::new("python3");
         pip.args(["-m", "pip", "install", "--require-hashes", "--no-deps", "--no-compile", "--no-cache-dir"]);
         output_of(pip.arg("--target").arg(directory).arg("--requirement").arg(requirements))?;
         fs::copy(requirements, &stamp).map_err(|error| format!("{}: {error}", stamp.display()))?;

@@ -26,8 +26,8 @@ impl PasswordHash {
             return Err(RuleError::InvalidHash);
         }
         let mut hash = [0; 32];
-        for (byte, pair) in hash.iter_mut().zip(digits.chunks_exact(2)) {
-            *byte = value_of(pair[0])? << 4 | value_of(pair[1])?;
+        for (byte, &[high, low]) in hash.iter_mut().zip(digits.as_chunks().0) {
+            *byte = value_of(high)? << 4 | value_of(low)?;
         }
         Ok(Self(hash))
     }

@@ -272,7 +272,7 @@ impl State {
         self.lines.dedup_by(|line, previous| line.is_empty() && previous.is_empty());
         // The end of the last line is not an empty line. Otherwise each rewrite would add one.
         self.lines.pop_if(|line| line.is_empty());
-        self.lines.iter().flat_map(|line| line.iter().copied().chain([b'\n'])).collect()
+        self.lines.iter().flat_map(|line| line.iter().copied().chain(*b"\n")).collect()
     }
 }
 

@@ -130,10 +130,10 @@ impl Value {
             Self::Map(pairs) => {
                 pairs.iter().find(|(key, _)| key.as_bytes() == Some(name.as_bytes())).map(|(_, value)| value)
             }
-            Self::Array(elements) => elements
-                .chunks_exact(2)
-                .find(|pair| pair.first().and_then(Self::as_bytes) == Some(name.as_bytes()))
-                .and_then(|pair| pair.get(1)),
+            Self::Array(elements) => {
+                let (pairs, _) = elements.as_chunks();
+                pairs.iter().find(|[key, _]| key.as_bytes() == Some(name.as_bytes())).map(|[_, value]| value)
+            }
             _ => None,
         }
     }

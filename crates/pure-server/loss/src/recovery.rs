@@ -327,10 +327,10 @@ impl<'a> Recovery<'a> {
             .flat_map(|candidate| ["DUMP", "PEXPIRETIME"].map(|name| request(&candidate.key, name)));
         let replies = self.send(&Vec::from_iter(requests))?;
         let build = self.options.build();
-        let present = |pair: &[Value]| {
-            let expiry = pair[1].as_integer().unwrap_or(-1);
+        let present = |[dump, expiry]: &[Value; 2]| {
+            let expiry = expiry.as_integer().unwrap_or(-1);
             let mut checksum = Digest::default();
-            let Some(payload) = pair[0].as_bytes() else {
+            let Some(payload) = dump.as_bytes() else {
                 return Present { version: None, seen: [Vec::new(), expiry.to_string().into_bytes()] };
             };
             checksum.xor(payload);
@@ -346,7 +346,7 @@ impl<'a> Recovery<'a> {
                 seen: [checksum.to_string(), expiry.to_string()].map(Into::into),
             }
         };
-        Ok(replies.chunks_exact(2).map(present).collect())
+        Ok(replies.as_chunks().0.iter().map(present).collect())
     }
 
     fn send(&mut self, requests: &[KeyRequest]) -> Result<Vec<Value>, String> {

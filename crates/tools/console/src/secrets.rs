@@ -36,16 +36,16 @@ pub(crate) fn redact(command: &str, reply: &mut Value) {
     let Value::Array(elements) = reply else { return };
     match command {
         "config|get" | "cluster|config" => {
-            for pair in elements.chunks_exact_mut(2) {
-                let value = bytes_of(&pair[1]);
-                if !value.is_empty() && is_secret(bytes_of(&pair[0]), value) {
-                    pair[1] = Value::Simple(REDACTED.to_vec());
+            for [name, value] in elements.as_chunks_mut().0 {
+                let text = bytes_of(value);
+                if !text.is_empty() && is_secret(bytes_of(name), text) {
+                    *value = Value::Simple(REDACTED.to_vec());
                 }
             }
         }
         "acl|getuser" => {
-            for pair in elements.chunks_exact_mut(2) {
-                if let [name, Value::Array(hashes)] = pair
+            for [name, value] in elements.as_chunks_mut().0 {
+                if let Value::Array(hashes) = value
                     && bytes_of(name) == b"passwords"
                 {
                     hashes.fill(Value::Simple(REDACTED.to_vec()));

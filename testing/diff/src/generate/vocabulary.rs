@@ -83,8 +83,8 @@ fn add_tokens(description: &Value, tokens: &mut BTreeSet<String>) {
 }
 
 fn pairs(map: &Value) -> impl Iterator<Item = (String, &Value)> {
-    let flat = map.as_elements().unwrap_or_default().chunks_exact(2);
-    flat.map(|pair| (pair[0].as_text().unwrap_or_default().into_owned(), &pair[1]))
+    let (pairs, _) = map.as_elements().unwrap_or_default().as_chunks();
+    pairs.iter().map(|[name, value]| (name.as_text().unwrap_or_default().into_owned(), value))
 }
 
 #[cfg(test)]

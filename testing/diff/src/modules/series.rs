@@ -307,7 +307,13 @@ fn miscounts_samples(case: &Case<'_>) -> bool {
 }
 
 fn rows(reply: &Value) -> BTreeMap<i64, f64> {
-    leaves(reply).chunks_exact(2).filter_map(|row| Some((row[0].as_integer()?, number(row[1])?))).collect()
+    let leaves = leaves(reply);
+    leaves
+        .as_chunks()
+        .0
+        .iter()
+        .filter_map(|[time, value]| Some((time.as_integer()?, number(value)?)))
+        .collect()
 }
 
 fn has_nan(redis: &mut Peer, key: &[u8]) -> bool {

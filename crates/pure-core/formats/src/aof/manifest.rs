@@ -90,9 +90,9 @@ impl Manifest {
         let mut name = None;
         let mut sequence = None;
         let mut kind = None;
-        for pair in words.chunks_exact(2) {
-            let value = std::str::from_utf8(&pair[1]).map_err(|_| INVALID)?;
-            match pair[0].to_ascii_lowercase().as_slice() {
+        for [key, value] in words.as_chunks().0 {
+            let value = std::str::from_utf8(value).map_err(|_| INVALID)?;
+            match key.to_ascii_lowercase().as_slice() {
                 b"file" if value.contains(['/', '\\']) || matches!(value, "." | ".." | "") => {
                     return Err("File can't be a path, just a filename");
                 }

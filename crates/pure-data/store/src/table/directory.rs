@@ -85,9 +85,9 @@ impl Entries {
     fn halve(&mut self, from: &Self, count: usize) -> bool {
         let first = self.places.len() * 2;
         let end = (first + count).min(from.places.len());
-        let places = from.places[first..end].chunks_exact(2);
-        let shortcuts = from.shortcuts[first..end].chunks_exact(2);
-        for (places, shortcuts) in places.zip(shortcuts) {
+        let (places, _) = from.places[first..end].as_chunks::<2>();
+        let (shortcuts, _) = from.shortcuts[first..end].as_chunks::<2>();
+        for (places, shortcuts) in places.iter().zip(shortcuts) {
             if places[0] != places[1] {
                 return false;
             }
@@ -420,7 +420,7 @@ mod tests {
         assert!(told.directory.next().is_some());
         told.set(DEPTH + 1);
         assert!(told.directory.next().is_none());
-        let has_deep = |told: &Told| told.expected.chunks_exact(2).any(|pair| pair[0] != pair[1]);
+        let has_deep = |told: &Told| told.expected.as_chunks().0.iter().any(|[low, high]| low != high);
         while !has_deep(&told) {
             told.set(DEPTH + 1);
         }

@@ -100,7 +100,7 @@ impl Lead {
     #[inline]
     pub fn add_owner(self) -> bool {
         self.byte()
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |byte| byte.checked_add(ONE_OWNER))
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, |byte| byte.checked_add(ONE_OWNER))
             .is_ok()
     }
 

@@ -28,7 +28,7 @@ pub fn parse_bytes(
 
 fn decode(bytes: &[u8], substitute: char) -> String {
     let utf16 = |unit: fn([u8; 2]) -> u16| {
-        let units = bytes[2..].chunks_exact(2).map(|pair| unit([pair[0], pair[1]]));
+        let units = bytes[2..].as_chunks().0.iter().copied().map(unit);
         char::decode_utf16(units).map(|letter| letter.unwrap_or(substitute)).collect()
     };
     let mut text: String = match bytes {

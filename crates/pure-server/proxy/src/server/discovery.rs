@@ -133,8 +133,7 @@ impl Discovery {
     fn read_groups(&self, answers: &[Value]) -> Option<View> {
         let mut groups = Vec::new();
         let mut sentinels = Vec::new();
-        for (place, answers) in answers.chunks_exact(3).enumerate() {
-            let [primary, replicas, others] = answers else { continue };
+        for (place, [primary, replicas, others]) in answers.as_chunks().0.iter().enumerate() {
             let Some(primary) = primary.as_elements().and_then(address_of) else { continue };
             let is_usable = |replica: &&Value| {
                 let flags = replica.field("flags").and_then(Value::as_text).unwrap_or_default();

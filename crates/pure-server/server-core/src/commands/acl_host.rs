@@ -71,7 +71,7 @@ fn load<H: AclHost + ?Sized>(context: &mut ConnectionContext<'_>, host: &mut H) 
 
 fn save<H: AclHost + ?Sized>(context: &mut ConnectionContext<'_>, host: &mut H) -> Outcome {
     let path = file_path(context)?;
-    let text: Vec<u8> = context.core.users.lines().flat_map(|line| line.into_iter().chain([b'\n'])).collect();
+    let text: Vec<u8> = context.core.users.lines().flat_map(|line| line.into_iter().chain(*b"\n")).collect();
     if let Err(error) = host.replace_file(&path, &text) {
         host.log(LogLevel::Warning, &format!("The ACL file was not saved: {error}"));
         return Err(ErrorReply::new(

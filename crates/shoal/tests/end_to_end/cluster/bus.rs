@@ -47,9 +47,9 @@ fn gossip_messages() {
 
     answer_to_an_unrelated_node(&cluster);
 
-    for index in 0..3 {
+    for (index, node) in cluster.nodes[..3].iter().enumerate() {
         let (first, last) = crate::support::cluster::share(index, 3);
-        assert_eq!(cluster.nodes[index].call(&["CLUSTER", "ADDSLOTSRANGE", &first, &last]), "OK");
+        assert_eq!(node.call(&["CLUSTER", "ADDSLOTSRANGE", &first, &last]), "OK");
     }
     cluster.wait_until_ok();
     cluster.nodes[2].kill();

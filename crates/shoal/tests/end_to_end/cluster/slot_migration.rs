@@ -305,8 +305,8 @@ impl Fault {
 /// Writes keys to the source and the target, and waits until their replicas confirm them (WAIT).
 fn write_confirmed(cluster: &Cluster, prefix: &str) -> Vec<String> {
     let mut written = Vec::new();
-    for index in 0..2 {
-        let mut node = cluster.nodes[index].connect();
+    for (index, server) in cluster.nodes[..2].iter().enumerate() {
+        let mut node = server.connect();
         let keys = (0..).map(|number| format!("{prefix}:{index}:{number}"));
         let (first, last) = share(index, 3);
         let slots = first.parse().unwrap()..=last.parse().unwrap();

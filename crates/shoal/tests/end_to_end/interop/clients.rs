@@ -63,8 +63,8 @@ fn outside_clients_on_our_cluster() {
         assert!(!text.to_lowercase().contains("error"), "{program:?}: {text}");
         assert!(text.matches("requests per second").count() >= 4, "{program:?}: {text}");
     }
-    for index in 0..3 {
-        let keys = cluster.nodes[index].connect().call(&["DBSIZE"]).as_integer().unwrap();
+    for (index, node) in cluster.nodes[..3].iter().enumerate() {
+        let keys = node.connect().call(&["DBSIZE"]).as_integer().unwrap();
         assert!(keys > 1000, "node {index} has {keys} keys");
     }
 

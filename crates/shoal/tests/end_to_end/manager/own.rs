@@ -132,8 +132,8 @@ fn plans_change_nothing(driver: &Driver) {
     );
 
     // Creates an open slot without an owner, with keys at the wrong node.
-    for index in 0..3 {
-        assert_eq!(cluster.nodes[index].call(&["CLUSTER", "DELSLOTS", "16001"]), "OK");
+    for node in &cluster.nodes[..3] {
+        assert_eq!(node.call(&["CLUSTER", "DELSLOTS", "16001"]), "OK");
     }
     let fix = plan(&["fix", &first]);
     let step = &fix["steps"][0];

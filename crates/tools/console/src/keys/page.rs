@@ -106,8 +106,12 @@ impl Cell {
     /// Shows the fields and values of a stream's entry, one pair in each line.
     pub fn of_fields(fields: &[Value]) -> Self {
         let cells: Vec<Self> = fields.iter().take(2 * FIELDS_MAX).map(Self::new).collect();
-        let mut lines: Vec<String> =
-            cells.chunks_exact(2).map(|pair| format!("{}: {}", pair[0].text, pair[1].text)).collect();
+        let mut lines: Vec<String> = cells
+            .as_chunks()
+            .0
+            .iter()
+            .map(|[name, value]| format!("{}: {}", name.text, value.text))
+            .collect();
         let hidden = (fields.len() - cells.len()) / 2;
         lines.extend((hidden > 0).then(|| format!("… ({hidden} more fields)")));
         Self { text: lines.join("\n"), is_cut: hidden > 0 || cells.iter().any(|cell| cell.is_cut) }

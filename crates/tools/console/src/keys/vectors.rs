@@ -92,11 +92,11 @@ fn similar(link: &mut Link<'_>, key: &[u8], element: &[u8], filter: &str) -> Res
         words.extend([b"FILTER", filter.as_bytes()]);
     }
     let reply = link.run(&words)?;
-    let pairs = elements(&reply).chunks_exact(2);
-    let names: Vec<&[u8]> = pairs.clone().map(|pair| bytes_of(&pair[0])).collect();
+    let (pairs, _) = elements(&reply).as_chunks();
+    let names: Vec<&[u8]> = pairs.iter().map(|[name, _]| bytes_of(name)).collect();
     let mut rows = describe(link, key, &names)?;
-    for (row, pair) in rows.iter_mut().zip(pairs) {
-        row.score = number(&pair[1]);
+    for (row, [_, score]) in rows.iter_mut().zip(pairs) {
+        row.score = number(score);
     }
     let vector =
         elements(&link.run(&[b"VEMB", key, element])?).iter().take(NUMBERS_MAX).filter_map(number).collect();

@@ -131,8 +131,8 @@ fn search(link: &mut Link<'_>, request: &Request, schema: &Schema, marker: &str)
 
 /// The names and values of a document, which are the last of its parts in the reply.
 fn fields_of(parts: &[Value]) -> impl Iterator<Item = (&[u8], &[u8])> {
-    let pairs = parts.last().map(elements).unwrap_or_default().chunks_exact(2);
-    pairs.map(|pair| (bytes_of(&pair[0]), bytes_of(&pair[1])))
+    let (pairs, _) = parts.last().map(elements).unwrap_or_default().as_chunks();
+    pairs.iter().map(|[name, value]| (bytes_of(name), bytes_of(value)))
 }
 
 impl Schema {

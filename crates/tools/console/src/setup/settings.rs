@@ -29,8 +29,10 @@ struct Content {
 pub(crate) fn settings(access: &Access, servers: &[Peer]) -> Comparison<Setting> {
     let answers = ask_all(servers, |peer| {
         let reply = peer.open(access, 0)?.run(&["CONFIG", "GET", "*"]).map_err(cause)?;
-        let pairs = elements(&reply).chunks_exact(2);
-        Ok(pairs.map(|pair| (bytes_of(&pair[0]).to_vec(), bytes_of(&pair[1]).to_vec())).collect::<Named<_>>())
+        let pairs = elements(&reply).as_chunks().0.iter();
+        Ok(pairs
+            .map(|[name, value]| (bytes_of(name).to_vec(), bytes_of(value).to_vec()))
+            .collect::<Named<_>>())
     });
     let compared = compare(&answers.found, |name, value| Content {
         text: if !value.is_empty() && is_secret(name, value) { None } else { Some(shown(value)) },

@@ -80,9 +80,13 @@ impl Load {
             load.requests += number("calls") as f64;
             load.busy_us += number("usec") as f64;
         }
-        for pair in histograms.chunks_exact(2).filter(|pair| counts(bytes_of(&pair[0]))) {
-            let steps = pair[1].field("histogram_usec").map(elements).unwrap_or_default().chunks_exact(2);
-            add_steps(&mut load.latencies, steps.map(|step| (count(step.first()), count(step.get(1)))));
+        for [_, histogram] in histograms.as_chunks().0.iter().filter(|[command, _]| counts(bytes_of(command)))
+        {
+            let (steps, _) = histogram.field("histogram_usec").map(elements).unwrap_or_default().as_chunks();
+            add_steps(
+                &mut load.latencies,
+                steps.iter().map(|[limit, calls]| (count(Some(limit)), count(Some(calls)))),
+            );
         }
         let steps = info_field(info, "durability_wait_histogram_usec").unwrap_or_default().split(',');
         let steps = steps.filter_map(|step| step.split_once('='));
