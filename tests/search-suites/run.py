@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env python3.11
 """Runs the search and vector tests of redis-py, go-redis, redis-om and redisvl on one server and on three shards.
 
 It needs Linux with user namespaces, unshare, ip, Python 3.11 and Go. expected.toml explains each test that does not pass.

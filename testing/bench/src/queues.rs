@@ -94,7 +94,7 @@ fn program(library: &str) -> Command {
     command.arg(TIMEOUT_S);
     if library == LIBRARIES[0] {
         command.env("PYTHONPATH", python_packages("celery", &source("clients/celery/requirements.txt")));
-        command.args(["/usr/bin/python3", "-B", "-Wignore"]).arg(directory.join("celery_jobs.py"));
+        command.args(["python3", "-B", "-Wignore"]).arg(directory.join("celery_jobs.py"));
     } else {
         command.env("NODE_PATH", node_program("clients/bullmq", "node_modules"));
         command.arg("node").arg(directory.join("bullmq.cjs"));

@@ -30,10 +30,9 @@ pub fn source(name: &str) -> PathBuf {
 pub fn python_packages(name: &str, requirements: &Path) -> PathBuf {
     installed(name, &[requirements.to_path_buf()], |directory| {
         let (target, file) = (directory.to_str().unwrap(), requirements.to_str().unwrap());
-        let mut line =
-            vec!["/usr/bin/python3", "-m", "pip", "install", "--quiet", "--root-user-action=ignore"];
+        let mut line = vec!["python3", "-m", "pip", "install", "--quiet", "--root-user-action=ignore"];
         line.extend(["--require-hashes", "--no-deps", "--no-compile", "--target", target, "-r", file]);
-        install(&line, directory, "apt-get install python3-pip");
+        install(&line, directory, "install Python with pip");
     })
 }
 
@@ -42,8 +41,7 @@ pub fn python_packages(name: &str, requirements: &Path) -> PathBuf {
 pub fn python_source(name: &str, requirements: &Path, packages: &Path) -> PathBuf {
     installed(name, &[requirements.to_path_buf()], |directory| {
         let path = format!("PYTHONPATH={}", packages.display());
-        let mut line =
-            vec!["env", &path, "/usr/bin/python3", "-m", "pip", "download", "--quiet", "--no-deps"];
+        let mut line = vec!["env", &path, "python3", "-m", "pip", "download", "--quiet", "--no-deps"];
         line.extend([
             "--no-binary=:all:",
             "--no-build-isolation",
@@ -51,7 +49,7 @@ pub fn python_source(name: &str, requirements: &Path, packages: &Path) -> PathBu
             "-r",
             requirements.to_str().unwrap(),
         ]);
-        install(&line, directory, "apt-get install python3-pip");
+        install(&line, directory, "install Python with pip");
         let archive = &files(directory)[0];
         install(
             &["tar", "-xzf", archive.to_str().unwrap(), "--strip-components=1"],
@@ -75,7 +73,7 @@ pub fn node_project(name: &str, source: &Path) -> PathBuf {
             fs::copy(file, directory.join(file.file_name().unwrap())).unwrap();
         }
         let line = ["npm", "ci", "--loglevel=error", "--ignore-scripts", "--no-audit", "--no-fund"];
-        install(&line, directory, "apt-get install nodejs npm");
+        install(&line, directory, "install Node.js");
     })
 }
 
@@ -85,7 +83,7 @@ pub fn go_program(project: &str) -> PathBuf {
     let directory = installed(&project.replace('/', "-"), &files(&source), |directory| {
         let program = directory.join("program");
         let line = ["go", "build", "-buildvcs=false", "-mod=readonly", "-o", program.to_str().unwrap(), "."];
-        install(&line, &source, "apt-get install golang-go");
+        install(&line, &source, "install Go");
     });
     directory.join("program")
 }
@@ -97,7 +95,7 @@ pub fn java_program(project: &str, module: &str) -> String {
         let repository = format!("-Dmaven.repo.local={}", cache().join("downloads/maven").display());
         let work = format!("-Dwork={}", directory.display());
         let line = ["mvn", "-q", "-B", &repository, &work, "compile", "dependency:copy-dependencies"];
-        install(&line, &source, "apt-get install default-jdk-headless maven");
+        install(&line, &source, "install Java and Maven");
     });
     format!("{0}/classes:{0}/lib/*", directory.join(module).display())
 }

@@ -25,6 +25,7 @@ pub mod conda;
 pub mod connection;
 pub mod cutter;
 pub mod daemon;
+mod languages;
 pub mod network;
 pub mod peers;
 pub mod ports;

@@ -4,7 +4,7 @@
 //! installation.
 
 use crate::process::{is_root, run, succeeds};
-use crate::{Outcome, conda};
+use crate::{Outcome, conda, languages};
 use std::path::Path;
 use std::process::Command;
 
@@ -22,12 +22,6 @@ const TOOLS: &[Tool] = &[
     Tool { probe: &["redis-cli", "--version"], package: "redis-tools" },
     Tool { probe: &["redis-benchmark", "--version"], package: "redis-tools" },
     Tool { probe: &["/usr/bin/python3", "-c", "import redis.cluster"], package: "python3-redis" },
-    Tool { probe: &["/usr/bin/python3", "-m", "pip", "--version"], package: "python3-pip" },
-    Tool { probe: &["go", "version"], package: "golang-go" },
-    Tool { probe: &["node", "--version"], package: "nodejs" },
-    Tool { probe: &["npm", "--version"], package: "npm" },
-    Tool { probe: &["javac", "-version"], package: "default-jdk-headless" },
-    Tool { probe: &["mvn", "--version"], package: "maven" },
     Tool { probe: &["chromium", "--version"], package: "chromium" },
     Tool { probe: &["chromedriver", "--version"], package: "chromium-driver" },
     Tool { probe: &["test", "-d", "/usr/share/ca-certificates/mozilla"], package: "ca-certificates" },
@@ -105,7 +99,7 @@ pub fn require(wanted: &[&str]) -> Outcome<()> {
 
 /// Names everything that only the user can supply, if these Debian packages are missing.
 fn obstacles(packages: &[&str]) -> Vec<String> {
-    let mut obstacles = Vec::new();
+    let mut obstacles = Vec::from_iter(languages::missing().iter().map(|name| format!("{name} or newer")));
     if !conda::is_available() {
         obstacles.push(conda::MISSING.to_owned());
     }

@@ -3,7 +3,7 @@
 //! The lock file of the crate pins both tools. They are installed below the build directory.
 
 use shoal_harness::process::caught;
-use shoal_harness::{Outcome, tools, workspace};
+use shoal_harness::{Outcome, workspace};
 use std::fs;
 use std::path::Path;
 use std::process::Command;
@@ -18,7 +18,6 @@ const LIMIT: Duration = Duration::from_secs(600);
 /// # Errors
 /// The tools cannot be installed, or have found something.
 pub fn check() -> Outcome<String> {
-    tools::require(&["nodejs", "npm"])?;
     let (source, installed) = (workspace::root().join(CRATE), workspace::target_directory()?.join("page"));
     install(&source, &installed)?;
     let tool = |name: &str| installed.join("node_modules/.bin").join(name);

@@ -237,7 +237,7 @@ fn require_debian_packages() -> Outcome<()> {
 fn python(program: &str) -> Command {
     let celery = clients::python_packages("celery", &celery_requirements());
     let others = clients::python_packages("bench-python", &source("requirements.txt"));
-    let mut command = script("/usr/bin/python3", &source(program));
+    let mut command = script("python3", &source(program));
     command.env("PYTHONPATH", format!("{}:{}", celery.display(), others.display()));
     command
 }

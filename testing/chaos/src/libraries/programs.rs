@@ -78,7 +78,7 @@ impl Library {
             return command;
         };
         let packages = python_packages(name, &source(requirements));
-        let mut command = Command::new("/usr/bin/python3");
+        let mut command = Command::new("python3");
         command.arg(source("clients/workers/workers.py"));
         command.env("PYTHONPYCACHEPREFIX", packages.join("bytecode")).env("PYTHONPATH", packages);
         // The user of the namespaces looks like root.

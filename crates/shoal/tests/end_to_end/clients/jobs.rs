@@ -39,7 +39,7 @@ const UNREPLICATED: Duration = Duration::from_millis(200);
 fn celery_loses_no_accepted_job() {
     let packages = python_packages("celery", &source("clients/celery/requirements.txt"));
     let program = || {
-        let mut command = Command::new("/usr/bin/python3");
+        let mut command = Command::new("python3");
         command.arg("-B").arg(source("clients/celery/jobs.py")).env("PYTHONPATH", &packages);
         command
     };

@@ -18,7 +18,7 @@ fn python_application() {
     let packages = python_packages("redis-py", &directory.join("requirements.txt"));
     let path = format!("PYTHONPATH={}", packages.display());
     let program = directory.join("application.py");
-    succeeds(&["env", &path, "PYTHONDONTWRITEBYTECODE=1", "/usr/bin/python3", program.to_str().unwrap()]);
+    succeeds(&["env", &path, "PYTHONDONTWRITEBYTECODE=1", "python3", program.to_str().unwrap()]);
 }
 
 #[test]
@@ -29,8 +29,7 @@ fn python_caches_values_with_default_settings() {
     let path = format!("PYTHONPATH={}", packages.display());
     let server = Setup::shoal().start();
     let (program, port) = (directory.join("cache.py"), server.port().to_string());
-    let words =
-        ["env", &path, "PYTHONDONTWRITEBYTECODE=1", "/usr/bin/python3", program.to_str().unwrap(), &port];
+    let words = ["env", &path, "PYTHONDONTWRITEBYTECODE=1", "python3", program.to_str().unwrap(), &port];
     let output = run(Path::new("."), &words, "");
     assert_eq!(text(&output), "reads on the server: 1\ninvalidated\n");
 }

@@ -33,10 +33,7 @@ fn python_client_with_tls() {
     let packages = python_packages("redis-py", &directory.join("requirements.txt"));
     let path = format!("PYTHONPATH={}", packages.display());
     let program = directory.join("encrypted.py");
-    check(
-        &["env", &path, "PYTHONDONTWRITEBYTECODE=1", "/usr/bin/python3", program.to_str().unwrap()],
-        "python",
-    );
+    check(&["env", &path, "PYTHONDONTWRITEBYTECODE=1", "python3", program.to_str().unwrap()], "python");
 }
 
 #[test]

@@ -18,8 +18,7 @@ fn the_tests_of_redis_py_pass() {
     let path = format!("PYTHONPATH={}", packages.display());
     for (protocol, port) in [("2", server.port()), ("3", server.port()), ("2", nodes.ports[0].number())] {
         let url = format!("redis://127.0.0.1:{port}");
-        let mut words =
-            vec!["env", &path, "/usr/bin/python3", "-B", "-m", "pytest", "-q", "-pno:cacheprovider"];
+        let mut words = vec!["env", &path, "python3", "-B", "-m", "pytest", "-q", "-pno:cacheprovider"];
         words.extend(["--redis-url", &url, "--redis-mod-url", &url, "--protocol", protocol]);
         words.extend(["tests/test_json.py", "tests/test_bloom.py", "tests/test_timeseries.py"]);
         // This test needs a library with machine code.

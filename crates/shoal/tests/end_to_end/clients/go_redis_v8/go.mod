@@ -1,6 +1,6 @@
 module shoal.example/tests
 
-go 1.17
+go 1.27
 
 require github.com/go-redis/redis/v8 v8.11.5
 

@@ -8,6 +8,11 @@
   </parent>
   <artifactId>service</artifactId>
 
+  <properties>
+    <!-- This version of Spring reads class files itself, and does not know those of Java 25. -->
+    <maven.compiler.release>17</maven.compiler.release>
+  </properties>
+
   <dependencyManagement>
     <dependencies>
       <dependency>
