@@ -376,8 +376,7 @@ impl Drop for Server {
 /// The path of the program of this kind.
 pub fn program(kind: Kind) -> PathBuf {
     match kind {
-        // Cargo puts test programs into `deps`, below the programs of their package.
-        Kind::Shoal => std::env::current_exe().unwrap().ancestors().nth(2).unwrap().join("shoal"),
+        Kind::Shoal => crate::workspace::own_program("shoal"),
         peer => {
             outside(&format!("{peer:?}"));
             succeed(peer.peer_program())

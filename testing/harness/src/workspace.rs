@@ -121,8 +121,10 @@ pub fn text(path: &str) -> Outcome<Option<String>> {
     Ok(String::from_utf8(bytes).ok())
 }
 
-/// The path of a program in the package of the running test. Cargo builds it one directory above the tests.
+/// The path of a program in the package of the running test. Cargo puts it into the directory of the
+/// profile, and the tests somewhere below that.
 pub fn own_program(name: &str) -> PathBuf {
     let test = std::env::current_exe().unwrap_or_default();
-    test.parent().unwrap_or(&test).with_file_name(name)
+    let mut candidates = test.ancestors().skip(1).map(|directory| directory.join(name));
+    candidates.find(|path| path.is_file()).unwrap_or_else(|| test.with_file_name(name))
 }
