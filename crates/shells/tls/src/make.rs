@@ -63,6 +63,8 @@ pub fn make_certificates(directory: &Path, owner: &str, hosts: &[String]) -> io:
     let mut server = parameters(owner, hosts)?;
     server.extended_key_usages =
         vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
+    // Strict clients, such as Python 3.13, refuse a certificate without this extension.
+    server.use_authority_key_identifier_extension = true;
     let issuer = Issuer::new(ca, ca_key);
     let certificate = server.signed_by(&key, &issuer).map_err(io::Error::other)?;
     write(&files.ca, 0o644, &ca_certificate.pem())?;
