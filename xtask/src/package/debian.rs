@@ -83,7 +83,10 @@ fn libraries(contents: &Contents) -> Outcome<String> {
     tree_control(&work)?;
     let mut command = Command::new("dpkg-shlibdeps");
     command.env("DEB_HOST_ARCH", contents.architecture.debian_name());
-    if !contents.architecture.is_native() {
+    if contents.architecture.is_native() {
+        // A compiler that is not from Debian can bring libraries that the loader prefers.
+        command.arg(format!("-l/lib/{}-linux-gnu", contents.architecture.name()));
+    } else {
         command.arg(format!("-l{}/lib", contents.architecture.system_root()));
     }
     let finished = process::caught(command.arg("-O").arg(&contents.binary).current_dir(&work.0), LIMIT)?;
