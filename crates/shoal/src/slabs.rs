@@ -80,7 +80,7 @@ impl Slabs {
         let bin_sizes = (0..usize::from(u8::MAX)).map_while(|bin| bin_size.figure_of(bin));
         Some(Self {
             query: Control::named(c"experimental.utilization.batch_query")?,
-            // This number stands for all arenas together.
+            // The arena 4096 means all arenas together.
             bin_blocks: Control::named(c"stats.arenas.4096.bins.0.curregs")?,
             bin_slabs: Control::named(c"stats.arenas.4096.bins.0.curslabs")?,
             bin_sizes: bin_sizes.filter(|&bytes| bytes > 0).collect(),
