@@ -63,7 +63,8 @@ const programs = {
   },
 
   async connect_redis() {
-    const store = new (require('connect-redis').RedisStore)({ client: await connect() });
+    const { RedisStore } = await import('connect-redis');
+    const store = new RedisStore({ client: await connect() });
     await repeat(async (nowMs) => {
       await store.set(`id${nowMs % 12}`, { cookie: {}, nowMs });
       await store.all();
