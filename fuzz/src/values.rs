@@ -300,7 +300,7 @@ fn travel(fixture: &mut Fixture) {
             shoal_store::data_digest::value_digest(database, database.find(key))
         };
         // Redis 7.0 does not support fields that expire.
-        let loses_expiries = version == 10 && fixture.keyspace.database(0).timed_hashes_len() > 0;
+        let loses_expiries = version == 10 && fixture.keyspace.database(0).timed_collections_len() > 0;
         assert!(
             loses_expiries || digest(fixture, b"k") == digest(fixture, b"back"),
             "what travels stays the same"

@@ -158,7 +158,7 @@ impl Database {
     }
 
     /// The number of hashes and sets with expiring elements.
-    pub fn timed_hashes_len(&self) -> usize {
+    pub fn timed_collections_len(&self) -> usize {
         self.field_expiry.len()
     }
 
@@ -166,7 +166,7 @@ impl Database {
     #[inline]
     pub fn features(&self) -> Features {
         self.tally.features()
-            | if self.timed_hashes_len() > 0 { Features::TIMED_HASHES } else { Features::NONE }
+            | if self.timed_collections_len() > 0 { Features::TIMED_HASHES } else { Features::NONE }
             | if self.indexes().is_some_and(Indexes::is_used) { Features::SEARCH } else { Features::NONE }
     }
 
@@ -600,22 +600,22 @@ impl Database {
     /// Records the earliest field expiry of a hash.
     /// Call it after a field got an expiry, and after the removal of the first fields to expire.
     pub fn record_field_expiries(&mut self, found: Found) {
-        let Self { tables, field_expiry: timed_hashes, .. } = self;
+        let Self { tables, field_expiry, .. } = self;
         let Some(table) = tables.get(usize::from(found.slot())).and_then(Option::as_deref) else {
             return;
         };
         let entry = table.item(found.position());
         let first_expiry_ms = first_field_expiry_ms(&entry);
-        timed_hashes.record(found.slot(), entry.key(), first_expiry_ms, self.hasher);
+        field_expiry.record(found.slot(), entry.key(), first_expiry_ms, self.hasher);
     }
 
-    /// Visits up to `limit` keys of hashes that may have expired fields.
+    /// Visits up to `limit` keys of hashes and sets that may have expired elements.
     /// Each call continues where the previous call ended. Returns true at the end of a round.
-    pub fn find_due_hashes(&mut self, now_ms: u64, limit: usize, visit: impl FnMut(&[u8])) -> bool {
+    pub fn find_due_collections(&mut self, now_ms: u64, limit: usize, visit: impl FnMut(&[u8])) -> bool {
         self.field_expiry.find_due(now_ms, limit, visit)
     }
 
-    /// Like [`Database::find_due_hashes`], for streams that may have expired records.
+    /// Like [`Database::find_due_collections`], for streams that may have expired records.
     pub fn find_due_streams(&mut self, now_ms: u64, limit: usize, visit: impl FnMut(&[u8])) -> bool {
         self.stream_expiry.find_due(now_ms, limit, visit)
     }

@@ -62,7 +62,7 @@ impl<'r> KeyContext<'_, 'r> {
     #[inline]
     pub(crate) fn find_timed<T: ElementWords>(&mut self, key: &[u8]) -> Result<Option<Found>, ErrorReply> {
         let found = self.find_collection::<T>(key)?;
-        if !self.access.reads_delete() || self.database().timed_hashes_len() == 0 {
+        if !self.access.reads_delete() || self.database().timed_collections_len() == 0 {
             return Ok(found);
         }
         Ok(found.filter(|found| self.expire_elements::<T>(*found, key, REMOVED_PER_LOOK_UP).keeps_key))
@@ -77,7 +77,7 @@ impl<'r> KeyContext<'_, 'r> {
         names: impl Iterator<Item = &'q [u8]>,
     ) -> Result<Option<Found>, ErrorReply> {
         let found = self.find_collection_for_write::<T>(key)?;
-        if self.database().timed_hashes_len() == 0 {
+        if self.database().timed_collections_len() == 0 {
             return Ok(found);
         }
         Ok(found.filter(|found| self.expire_named::<T>(*found, key, names)))
@@ -112,7 +112,7 @@ impl<'r> KeyContext<'_, 'r> {
     /// result depends on the whole set.
     #[inline]
     pub(crate) fn expire_all_members(&mut self, key: &[u8]) {
-        if self.database().timed_hashes_len() > 0
+        if self.database().timed_collections_len() > 0
             && let Some(found) = self.find(key)
             && self.database().entry(found).kind() == Type::Set
         {

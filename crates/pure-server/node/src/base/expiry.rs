@@ -21,11 +21,10 @@ const PERCENT_PER_EFFORT: u64 = 2;
 /// The number of segments that one step checks. With this number, a step takes much less than a millisecond.
 const SEGMENTS_PER_STEP: usize = 64;
 
-/// The number of hashes with expired fields that one step processes.
-/// The next constant is the number of fields that it deletes from each of them.
-const HASHES_PER_STEP: usize = 16;
-
-const FIELDS_PER_HASH: usize = 64;
+/// The number of hashes and sets with expired elements that one step processes.
+const COLLECTIONS_PER_STEP: usize = 16;
+/// The number of elements that it deletes from each of them.
+const ELEMENTS_PER_COLLECTION: usize = 64;
 
 /// The number of streams with records of idempotent XADD that one step visits.
 const STREAMS_PER_STEP: usize = 8;
@@ -152,15 +151,15 @@ fn delete_expired(below: &mut Below<'_>, database: usize, key: &[u8]) {
 /// Deletes expired fields of some hashes. Returns true if all expired fields are deleted.
 fn expire_fields(below: &mut Below<'_>, database: usize) -> bool {
     let now = below.now;
-    let due = below.dataset.find_due_hashes(now.unix_ms(), database, HASHES_PER_STEP);
+    let due = below.dataset.find_due_collections(now.unix_ms(), database, COLLECTIONS_PER_STEP);
     let mut is_done = due.is_round_done;
     for key in &due.keys {
         let count = below.change(now, Cause::Server, None, |context| {
             context.database_index = database;
-            context.expire_fields(key, FIELDS_PER_HASH)
+            context.expire_fields(key, ELEMENTS_PER_COLLECTION)
         });
         below.stats.searched_fields += count as u64;
-        is_done &= count < FIELDS_PER_HASH;
+        is_done &= count < ELEMENTS_PER_COLLECTION;
     }
     is_done
 }

@@ -114,12 +114,12 @@ impl Dataset {
         DueKeys { keys, is_round_done }
     }
 
-    /// Finds hashes that may have expired fields.
-    pub fn find_due_hashes(&mut self, now_ms: u64, database: usize, limit: usize) -> DueKeys {
+    /// Finds hashes and sets that may have expired elements.
+    pub fn find_due_collections(&mut self, now_ms: u64, database: usize, limit: usize) -> DueKeys {
         let mut keys = Vec::new();
         let found = self.keyspace.database_mut(database);
-        let is_round_done = found.timed_hashes_len() == 0
-            || found.find_due_hashes(now_ms, limit, |key| keys.push(key.to_vec()));
+        let is_round_done = found.timed_collections_len() == 0
+            || found.find_due_collections(now_ms, limit, |key| keys.push(key.to_vec()));
         keys.retain(|key| self.can_expire_parts(database, key));
         DueKeys { keys, is_round_done }
     }

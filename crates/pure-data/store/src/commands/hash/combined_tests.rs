@@ -64,7 +64,7 @@ fn hsetex_sets_fields_with_an_expiry() {
         ],
     );
     fixture.check("EXISTS h", ":0");
-    assert_eq!(fixture.keyspace.database(0).timed_hashes_len(), 0);
+    assert_eq!(fixture.keyspace.database(0).timed_collections_len(), 0);
 }
 
 #[test]

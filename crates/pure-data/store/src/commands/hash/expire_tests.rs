@@ -173,11 +173,11 @@ fn the_key_is_deleted_with_its_last_field() {
         ["HGET h a", "HLEN h", "HGETALL h", "HDEL h a", "HTTL h FIELDS 1 a", "HRANDFIELD h", "HSCAN h 0"]
     {
         let mut fixture = Fixture::after(&["HSET h a 1", "HPEXPIRE h 10 FIELDS 1 a"]);
-        assert_eq!(fixture.keyspace.database(0).timed_hashes_len(), 1);
+        assert_eq!(fixture.keyspace.database(0).timed_collections_len(), 1);
         fixture.now_ms += 11;
         fixture.run(line);
         assert_eq!(fixture.events(), ["hexpired 0 h", "del 0 h"], "{line}");
-        assert_eq!(fixture.keyspace.database(0).timed_hashes_len(), 0);
+        assert_eq!(fixture.keyspace.database(0).timed_collections_len(), 0);
         fixture.check("EXISTS h", ":0");
     }
     let mut fixture = Fixture::after(&["HSET h a 1", "HPEXPIRE h 10 FIELDS 1 a"]);
@@ -253,12 +253,12 @@ fn other_commands_keep_or_drop_expiries() {
         ("HEXPIRE r 10 FIELDS 1 a", "[:1]"),
         ("SET r string", "+OK"),
     ]);
-    assert_eq!(fixture.keyspace.database(0).timed_hashes_len(), 0);
-    assert_eq!(fixture.keyspace.database(1).timed_hashes_len(), 1);
+    assert_eq!(fixture.keyspace.database(0).timed_collections_len(), 0);
+    assert_eq!(fixture.keyspace.database(1).timed_collections_len(), 1);
     fixture.run("SELECT 1");
     fixture.check("HTTL c FIELDS 1 a", "[:10]");
     fixture.check("FLUSHDB", "+OK");
-    assert_eq!(fixture.keyspace.database(1).timed_hashes_len(), 0);
+    assert_eq!(fixture.keyspace.database(1).timed_collections_len(), 0);
 }
 
 #[test]
@@ -276,7 +276,7 @@ fn payloads_keep_expiries() {
         fixture.run_words(&[b"RESTORE".as_slice(), b"r", b"0", &payload]);
         assert_eq!(digest(&fixture, b"h"), digest(&fixture, b"r"));
         fixture.check("HTTL r FIELDS 2 a b", "[:10 :-1]");
-        assert_eq!(fixture.keyspace.database(0).timed_hashes_len(), 2);
+        assert_eq!(fixture.keyspace.database(0).timed_collections_len(), 2);
         // Payloads for Redis 7.0 cannot contain the expiries of fields.
         fixture.options.rdb_version = 10;
         let found = fixture.keyspace.database(0).find(b"h").unwrap();

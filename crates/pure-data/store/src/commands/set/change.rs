@@ -36,7 +36,7 @@ pub(crate) fn smove(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'
     let source_key = arguments.take()?;
     let target_key = arguments.take()?;
     let member = arguments.take()?;
-    if context.database().timed_hashes_len() > 0 {
+    if context.database().timed_collections_len() > 0 {
         for key in [source_key, target_key] {
             // Another type is an error only if the source exists.
             drop(context.find_timed_for_write::<Set>(key, [member].into_iter()));

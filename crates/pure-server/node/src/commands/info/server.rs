@@ -201,15 +201,15 @@ pub(super) fn keyspace(facts: &mut Facts<'_>, lines: &mut Lines) {
         if database.visible_len().0 == 0 {
             continue;
         }
-        let timed_hashes = database.timed_hashes_len();
+        let timed_collections = database.timed_collections_len();
         let mut value = format!(
-            "keys={},expires={},avg_ttl={},subexpiry={timed_hashes}",
+            "keys={},expires={},avg_ttl={},subexpiry={timed_collections}",
             database.visible_len().0,
             database.visible_len().1,
             average_ttl_ms(database, now.unix_ms(), &mut rng)
         );
         if !is_short {
-            value += &format!(",keys_with_volatile_items={timed_hashes}");
+            value += &format!(",keys_with_volatile_items={timed_collections}");
         }
         lines.field(&format!("db{index}"), value);
     }
