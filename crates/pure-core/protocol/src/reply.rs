@@ -182,6 +182,7 @@ impl<'a> Reply<'a> {
 
     pub fn integer(&mut self, value: i64) {
         self.header(b':', value);
+        self.output.seal_if_full();
     }
 
     /// Writes a bulk string.
@@ -244,7 +245,10 @@ impl<'a> Reply<'a> {
         match number::whole(value) {
             // A zero can have a sign.
             None | Some(0) => self.double_text(DoubleText::shortest(value).as_bytes()),
-            Some(integer) if self.resp3 => self.header(b',', integer),
+            Some(integer) if self.resp3 => {
+                self.header(b',', integer);
+                self.output.seal_if_full();
+            }
             Some(integer) => self.bulk_integer(integer),
         }
     }

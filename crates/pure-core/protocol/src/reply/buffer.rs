@@ -172,6 +172,11 @@ impl OutputBuffer {
     #[inline]
     pub fn extend(&mut self, bytes: &[u8]) {
         crate::copying::append(&mut self.tail, bytes);
+        self.seal_if_full();
+    }
+
+    #[inline]
+    pub(super) fn seal_if_full(&mut self) {
         if self.tail.len() >= BLOCK_BYTES {
             self.seal();
         }

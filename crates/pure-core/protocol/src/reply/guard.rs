@@ -171,6 +171,16 @@ mod tests {
     }
 
     #[test]
+    fn numbers_count_too() {
+        let output = &mut OutputBuffer::new();
+        assert!(!fits(output, ROOM, |reply| (0..1_000_000).for_each(|number| reply.integer(number))));
+        let guarded = output.begin_guard(ROOM);
+        let mut reply = Reply::new(output, true);
+        (1..1_000_000).for_each(|number| reply.double(f64::from(number)));
+        assert!(!output.end_guard(guarded));
+    }
+
+    #[test]
     fn one_value_always_fits_and_shared_values_count_only_for_a_copy() {
         let value = Arc::new(vec![b'x'; 2 * ROOM.bytes]);
         let copied = ReplyRoom { is_copied: true, ..ROOM };

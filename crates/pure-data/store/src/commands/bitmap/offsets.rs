@@ -115,8 +115,6 @@ pub(crate) fn bitrangeintarray(context: &mut KeyContext<'_, '_>, mut arguments: 
             });
         });
         debug_assert!(visited.is_ok(), "the type was checked");
-        // Integers alone never end a block of the output, and the limit of a reply counts only ended blocks.
-        slice.reply.output().extend(&[]);
         has_ended
     });
     context.access.slice_bytes = slice_bytes;
