@@ -47,7 +47,7 @@ const LAYERS: &[Layer] = &[
     pure("copy-control", &["replication"]),
     pure("planner", &["protocol"]),
     pure("routing", &["protocol"]),
-    pure("spanning", &["state-machine", "protocol"]),
+    pure("spanning", &["state-machine", "formats"]),
     pure("stream", &["replication", "spanning"]),
     pure("cluster", &["replication", "planner"]),
     pure("sentinel", &["server-core", "replication"]),

@@ -17,11 +17,12 @@ mod whole;
 use crate::attempt::{Call, Owners};
 use crate::message::{Memory, SlotCommand, Wanted};
 use crate::words::{Words, parse};
+use shoal_formats::dump_payload;
 use shoal_protocol::command::{Flags, Properties};
 use shoal_protocol::join::Targets;
 use shoal_protocol::partners::needs_partners;
 use shoal_protocol::slot::key_slot;
-use shoal_protocol::{Command, CommandId, ErrorCode, Request, SlotRanges, encoded, keys};
+use shoal_protocol::{Command, CommandId, ErrorCode, Features, Request, SlotRanges, encoded, keys};
 use std::borrow::Cow;
 
 /// An empty keyspace of the coordinator, with the usual handlers.
@@ -69,8 +70,6 @@ pub enum Next {
 
 /// The first byte of the payload of a module's value.
 const MODULE_PAYLOAD: u8 = 7;
-/// The RDB version of a payload that needs the types of Redis 8.12.
-const VERSION_OF_REDIS_8_12: u16 = 17;
 
 /// The wait of a blocking command that has found no data.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -378,7 +377,7 @@ impl<'a> PlanRun<'a, '_> {
             let request = call.step.words.request();
             let key = request.argument(1);
             let payload = (request.argument(0) == b"RESTORE").then(|| request.argument(3))?;
-            if has_later_version(payload) {
+            if has_later_type(payload) {
                 Some(plan.read(&[b"SPEXPIRETIME", key, b"MEMBERS", b"1", b""]))
             } else {
                 (payload.first() == Some(&MODULE_PAYLOAD)).then(|| plan.read(&[b"BF.EXISTS", key, b""]))
@@ -426,11 +425,9 @@ impl<'a> PlanRun<'a, '_> {
     }
 }
 
-/// Whether a payload of DUMP has the version of Redis 8.12, whose types Shoal 0.4.0 lacks.
-fn has_later_version(payload: &[u8]) -> bool {
-    // The version and a checksum of 8 bytes end the payload.
-    let version = payload.last_chunk::<10>().map(|end| u16::from_le_bytes([end[0], end[1]]));
-    version == Some(VERSION_OF_REDIS_8_12)
+/// Whether a payload of DUMP has a type of Redis 8.12, which Shoal 0.4.0 lacks.
+fn has_later_type(payload: &[u8]) -> bool {
+    dump_payload::features_of(payload).has(Features::REDIS_8_12)
 }
 
 /// Stops with the first error among these replies.

@@ -1,7 +1,7 @@
 //! RENAME, RENAMENX and COPY. The value travels once, and the coordinator does not unpack it.
 
 use super::gathered::{self, measure, named_keys, questions, store};
-use super::{MODULE_PAYLOAD, PlanRun, Planned, Stop, check, has_later_version, integer};
+use super::{MODULE_PAYLOAD, PlanRun, Planned, Stop, check, has_later_type, integer};
 use crate::attempt::Call;
 use crate::message::{PartOf, SlotCommand};
 use shoal_protocol::CommandId;
@@ -57,7 +57,7 @@ pub(super) fn run(plan_run: &mut PlanRun<'_, '_>) -> Planned {
 
 /// Whether a shard with a node of an older release can refuse a payload of DUMP.
 fn may_be_refused(payload: &[u8]) -> bool {
-    payload.first() == Some(&MODULE_PAYLOAD) || has_later_version(payload)
+    payload.first() == Some(&MODULE_PAYLOAD) || has_later_type(payload)
 }
 
 #[cfg(test)]
