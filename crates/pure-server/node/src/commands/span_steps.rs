@@ -233,12 +233,19 @@ fn run_one(context: &mut NodeContext<'_>, id: SpanId, step: SlotCommand) -> Resu
         Some(reply) => (reply, Vec::new()),
     };
     branch.add_run(effects)?;
-    Ok(if is_blessed { with_blessing(reply) } else { reply })
+    if command.id == CommandId::Dump { release_payload(context, reply, is_blessed) } else { Ok(reply) }
 }
 
-/// Marks the payload in a reply to DUMP, so that RESTORE protects its key.
-fn with_blessing(reply: Vec<u8>) -> Vec<u8> {
-    bulk(&reply).map(|payload| bulk_reply(&dump_payload::blessed(payload))).unwrap_or(reply)
+/// Lets the reply to DUMP leave the shard. A mark in the payload makes RESTORE protect a blessed key.
+fn release_payload(
+    context: &NodeContext<'_>,
+    reply: Vec<u8>,
+    is_blessed: bool,
+) -> Result<Vec<u8>, ErrorReply> {
+    let Some(payload) = bulk(&reply) else { return Ok(reply) };
+    let blessed = is_blessed.then(|| dump_payload::blessed(payload));
+    context.node.replication.outdated.check_transfer(blessed.as_deref().unwrap_or(payload))?;
+    Ok(blessed.map_or(reply, |payload| bulk_reply(&payload)))
 }
 
 /// Runs a step of [`StepKind::Linked`].

@@ -85,6 +85,15 @@ impl Outdated {
         Ok(())
     }
 
+    /// Refuses to give a payload of DUMP to a transaction across shards, if an older node cannot hold it.
+    /// That node may be the coordinator, which would delete the source of a RENAME without storing the value.
+    pub fn check_transfer(&self, payload: &[u8]) -> Outcome {
+        match &self.before_redis_8_12_in_cluster {
+            Some(node) if features_of(payload).has(Features::REDIS_8_12) => Err(refusal(node, "this value")),
+            _ => Ok(()),
+        }
+    }
+
     /// Refuses to share a user that has a role. An older node would disable that user.
     pub fn check_roles(&self) -> Outcome {
         self.before_redis_8_12_in_cluster.as_ref().map_or(Ok(()), |node| Err(refusal(node, "roles")))

@@ -214,3 +214,21 @@ fn with_forwarding_the_types_of_redis_8_12_need_all_nodes() {
         check_refused(&mut primary, line);
     }
 }
+
+#[test]
+fn a_new_type_stays_in_its_shard_if_an_older_node_joins_later() {
+    let mut primary =
+        Fixture::with_configuration(&[("cluster-enabled", "yes"), ("cluster-forwarding", "yes")]);
+    show_cluster(&mut primary, None, Features::NONE);
+    primary.check_all(&[("SADDEX timed EX 100 MEMBERS 1 a", ":1"), ("SADD plain a", ":1")]);
+    let may_leave = |primary: &mut Fixture, key| {
+        let client = primary.first();
+        primary.send_as(client, &["DUMP", key]);
+        let Some(Value::Bulk(payload)) = primary.values(client).pop() else { panic!("no payload") };
+        primary.node.replication.outdated.check_transfer(&payload).is_ok()
+    };
+    assert!(may_leave(&mut primary, "timed"));
+    show_cluster(&mut primary, None, Features::REDIS_8_12);
+    assert!(!may_leave(&mut primary, "timed"));
+    assert!(may_leave(&mut primary, "plain"));
+}
