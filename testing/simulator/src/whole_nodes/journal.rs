@@ -101,6 +101,7 @@ const NUMBERS_OF_HISTORIES: &[&str] = &[
     "crashed imports",
     "quick restarts",
     "stale primaries",
+    "lost deletions",
     "twice missed IDs",
     "returning shards",
     "sources like Redis",

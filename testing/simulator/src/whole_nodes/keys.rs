@@ -32,6 +32,12 @@ impl Key {
         Self { slot, tag, is_list: false }
     }
 
+    /// Returns a key in a slot of this shard that has no other keys.
+    pub fn solitary(shards: usize, shard: usize) -> Self {
+        let (slot, tag) = slots_and_tags(shards, shard).nth(SLOTS_PER_SHARD + 1).unwrap_or_default();
+        Self { slot, tag, is_list: false }
+    }
+
     /// With several databases, the lists are in the last one.
     pub fn database(self, databases: usize) -> usize {
         if self.is_list { databases - 1 } else { 0 }

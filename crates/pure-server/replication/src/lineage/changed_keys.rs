@@ -8,7 +8,7 @@
 //! UNIX_S empty | UNIX_S place ID OFFSET \n BITS | UNIX_S founder ID \n BITS
 //! ```
 
-use super::{DataPoint, Lineage, Successor, compare};
+use super::{DataPoint, Lineage, Successor};
 use crate::id::ReplicationId;
 use shoal_formats::crc64::crc64;
 use shoal_protocol::SlotRanges;
@@ -95,13 +95,20 @@ impl ChangedKeys {
     /// unchanged keys older than the lost ones. `own` is the lineage of the primary. Both include their
     /// present streams.
     pub fn precedes(&self, lost: &Lineage, own: &Lineage, slots: &SlotRanges) -> bool {
+        slots.minus(&self.preceded_slots(lost, own)).is_empty()
+    }
+
+    /// All slots for which [`ChangedKeys::precedes`] holds.
+    pub fn preceded_slots(&self, lost: &Lineage, own: &Lineage) -> SlotRanges {
+        let all = SlotRanges::all();
         match self.start {
-            Start::Empty => slots.minus(&own.slots_unrelated_to(lost)).is_empty(),
+            Start::Empty => own.slots_unrelated_to(lost),
             Start::Place(id, offset) => {
-                let point = DataPoint::at(Some(id), offset, slots.clone());
-                compare(&[point], &[Successor { slots, lineage: lost }]).is_proof()
+                let point = DataPoint::at(Some(id), offset, all.clone());
+                Successor { slots: &all, lineage: lost }.contained_slots(&point)
             }
-            Start::Founder(id) => lost.streams().any(|stream| id.descending_from(stream) == id),
+            Start::Founder(id) if lost.streams().any(|stream| id.descending_from(stream) == id) => all,
+            Start::Founder(_) => SlotRanges::default(),
         }
     }
 

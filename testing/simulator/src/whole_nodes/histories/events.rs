@@ -39,6 +39,8 @@ pub(super) enum Event {
     Crash(Fault),
     /// A replica that has been cut off takes over.
     StalePromotion,
+    /// A primary that has been cut off deletes the only key of a slot, and crashes.
+    LostDeletion,
     /// A script points the other servers of a group at such a replica.
     StaleReplicaof,
     /// All nodes of a shard end, and another primary gets its slots. Its replicas may return afterwards.
@@ -68,7 +70,7 @@ const ORDINARY: [Event; 10] = [
     Event::ExpiryAcrossFailover,
 ];
 
-const HARMFUL: [Event; 19] = [
+const HARMFUL: [Event; 20] = [
     Event::CopiedDirectories,
     Event::Flush,
     Event::Crash(Fault::Kill),
@@ -88,6 +90,7 @@ const HARMFUL: [Event; 19] = [
     Event::TakenSlot,
     Event::Clone,
     Event::CrashedImport,
+    Event::LostDeletion,
 ];
 
 /// A durable shard refuses to serve after most other harmful events.
@@ -126,6 +129,7 @@ impl Event {
             Self::Clone | Self::StaleReplicaof => !is_cluster,
             Self::QuickRestart { .. } => has_replicas,
             Self::ExpiryAcrossFailover => has_replicas && settings.has_automatic_failover,
+            Self::LostDeletion => is_cluster && has_replicas && settings.has_automatic_failover,
             Self::MissedIds => settings.durability != Durability::Async && settings.replicas > 1,
             _ => true,
         }
@@ -160,6 +164,7 @@ impl Event {
                 return failovers::restart_quickly(source, slot, &nodes, has_writers);
             }
             Self::StaleReplicaof => return failovers::follow_stale_primary(source, slot, &nodes),
+            Self::LostDeletion => return failovers::lose_deletion(source, shard, &nodes),
             Self::MissedIds => return failovers::miss_two_ids(source, slot, &nodes),
             Self::ExpiryAcrossFailover => return failovers::expire_across_failover(source, slot, &nodes),
             Self::CrashedMove(_) => source.torn_slot = Some(slot),

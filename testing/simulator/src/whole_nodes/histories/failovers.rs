@@ -1,5 +1,6 @@
 //! The events in which a primary is replaced, and in which a wrong verdict is likely.
 
+use super::last_copies;
 use super::source::Source;
 use crate::addresses::address;
 use crate::circumstances::Circumstance;
@@ -113,6 +114,41 @@ pub(super) fn expire_across_failover(source: &mut Source, slot: u16, nodes: &[us
         source.cluster.journal.count("expired keys", count as u64);
     }
     source.rest_after(EXPIRY_MARGIN_US)
+}
+
+/// A primary that has been cut off deletes the only key of a slot, saves its data, and crashes. If its successor
+/// serves that key, a node must list the loss.
+pub(super) fn lose_deletion(source: &mut Source, shard: usize, nodes: &[usize]) -> Result<(), String> {
+    let key = Key::solitary(source.cluster.settings.shards, shard);
+    let primary = nodes[0];
+    source.operator.database = 0;
+    if source.operator.order(&mut source.cluster, primary, &format!("SET {key} {FILLER}")).is_err() {
+        return Ok(());
+    }
+    source.rest_after(WRITING_US)?;
+    let Source { cluster, operator, .. } = source;
+    cluster.schedule_fault(cluster.network.now_us(), Fault::Separate, nodes.to_vec(), FAILOVER_US);
+    cluster.run_for(RESTART_MAX_US)?;
+    let is_saved = operator.order(cluster, primary, &format!("DEL {key}\nSAVE")).is_ok();
+    // A node without keys has nothing to set aside.
+    let has_last_copy = is_saved && cluster.key_count(primary).is_some_and(|keys| keys > 0);
+    cluster.schedule_fault(cluster.network.now_us() + WRITING_US, Fault::Kill, vec![primary], FAILOVER_US);
+    source.rest_after(FAILOVER_US)?;
+    if !has_last_copy || source.settle().is_err() {
+        return Ok(());
+    }
+    source.rest_after(WRITING_US)?;
+    let Some(owner) = source.primary_of(key.slot) else { return Ok(()) };
+    let reply = source.operator.ask(&mut source.cluster, owner, &format!("EXISTS {key}"));
+    if !reply.is_ok_and(|reply| reply.as_integer() == Some(1)) {
+        return Ok(());
+    }
+    source.cluster.journal.count("lost deletions", 1);
+    if last_copies::listed(source)?.iter().any(|(_, loss)| loss.slots.contains(key.slot)) {
+        Ok(())
+    } else {
+        Err(format!("the deletion of {key} is lost, but no node lists that"))
+    }
 }
 
 /// A snapshot from before the move of a slot has its keys, but no proof that the receiving node has got them.

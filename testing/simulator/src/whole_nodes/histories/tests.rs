@@ -25,6 +25,7 @@ fn the_tools_delete_no_write_that_the_source_has_lost() {
         "quick restarts",
         "awaited elections",
         "stale primaries",
+        "lost deletions",
         "returning shards",
         "sources like Redis",
         "writes that nodes set aside",

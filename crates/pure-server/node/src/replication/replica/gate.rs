@@ -18,7 +18,7 @@ use shoal_protocol::SlotRanges;
 use shoal_protocol::loss::{LastCopy, Loss, LossId};
 use shoal_protocol::slot::key_slot;
 use shoal_replication::{
-    DataPoint, Permit, ReplicationId, Successor, Verdict, compare, has_lost_most_keys,
+    DataPoint, Permit, ReplicationId, Start, Successor, Verdict, compare, has_lost_most_keys,
     has_lost_nearly_all_keys,
 };
 
@@ -260,10 +260,17 @@ impl Assessment {
         let shard_slots =
             below.view().map_or_else(SlotRanges::all, |view| view.shard_slots().iter().collect());
         let is_comparable = risk != Risk::None && self.slots.minus(&shard_slots).is_empty();
-        // A lost write can have deleted the last key of a slot.
-        let written_slots: SlotRanges = lost_writes.iter().flatten().map(|key| key_slot(key)).collect();
+        // A lost write can have deleted the last key of a slot. Without the tail, that can be any slot
+        // whose history both datasets share.
+        let emptied_slots: SlotRanges = match (&lost_writes, &new.changed_keys) {
+            (Some(keys), _) => keys.iter().map(|key| key_slot(key)).collect(),
+            (None, Some(changed)) if is_comparable && changed.start() != Start::Empty => {
+                changed.preceded_slots(&lineage, &new.lineage).minus(lineage.released())
+            }
+            (None, _) => SlotRanges::default(),
+        };
         let mut slots = self.slots;
-        slots.add(&written_slots.intersection(&shard_slots));
+        slots.add(&emptied_slots.intersection(&shard_slots));
         let later_writes =
             new.changed_keys.filter(|changed| changed.precedes(&lineage, &new.lineage, &slots));
         let last_change = (stream.has_backlog() && is_as_stream).then(|| (stream.id(), stream.last_change()));
