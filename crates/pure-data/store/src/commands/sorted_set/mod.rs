@@ -86,6 +86,12 @@ fn remove_indexes(
     Ok(())
 }
 
+/// The first and the last rank of these indexes, as arguments of a command.
+fn rank_words(range: &Range<usize>) -> [String; 2] {
+    let ranks = if range.is_empty() { [1, 0] } else { [range.start, range.end - 1] };
+    ranks.map(|rank| rank.to_string())
+}
+
 /// Stores a sorted set under a key, replacing any value, and replies with its length.
 /// An empty set deletes the key.
 pub(super) fn store(context: &mut KeyContext<'_, '_>, key: &[u8], set: SortedSet, change: Change) {

@@ -1,6 +1,6 @@
 //! ZRANGE, the commands it replaces, and ZRANGESTORE.
 
-use super::{lex_interval, score_interval, store, write_scored};
+use super::{lex_interval, rank_words, score_interval, store, write_scored};
 use crate::commands::{begin_members, index_range, reply_empty, reply_with_element};
 use crate::context::{Change, EventClass, KeyContext};
 use crate::long_read::read_in_steps;
@@ -191,9 +191,13 @@ pub(crate) fn zrangestore(context: &mut KeyContext<'_, '_>, mut arguments: Argum
     let query = Query::take(&mut arguments, Preset { stores: true, ..Preset::default() })?;
     let settings = context.settings();
     let mut result = SortedSet::default();
+    let mut ranks = None;
     if let Some(found) = context.find_collection::<SortedSet>(source)? {
         let set = context.keyspace.collection::<SortedSet>(context.database_index, found);
         let range = query.indexes(&set);
+        if matches!(&query.bounds, Bounds::Interval(interval) if !set.is_ordered_for(interval)) {
+            ranks = Some(rank_words(&range));
+        }
         result = if range.len() == set.len() && set.must_be_tree(settings) {
             SortedSet::clone(&set)
         } else {
@@ -202,5 +206,14 @@ pub(crate) fn zrangestore(context: &mut KeyContext<'_, '_>, mut arguments: Argum
         };
     }
     store(context, destination, result, Change::new(EventClass::SortedSet, "zrangestore"));
+    if let Some([first, last]) = ranks {
+        context.propagate_instead([
+            b"ZRANGESTORE".as_slice(),
+            destination,
+            source,
+            first.as_bytes(),
+            last.as_bytes(),
+        ]);
+    }
     Ok(())
 }

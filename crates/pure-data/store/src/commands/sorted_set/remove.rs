@@ -1,6 +1,6 @@
 //! ZREM and the ZREMRANGE commands.
 
-use super::{lex_interval, remove_indexes, score_interval};
+use super::{lex_interval, rank_words, remove_indexes, score_interval};
 use crate::commands::{edit_existing, index_range, reply_zero};
 use crate::context::{Change, Editor, EventClass, KeyContext};
 use crate::types::{Collection, SortedSet};
@@ -32,7 +32,18 @@ pub(crate) fn zremrangebyscore(context: &mut KeyContext<'_, '_>, mut arguments: 
 pub(crate) fn zremrangebylex(context: &mut KeyContext<'_, '_>, mut arguments: Arguments<'_>) -> Outcome {
     let key = arguments.take()?;
     let interval = lex_interval(arguments.take()?, arguments.take()?)?;
-    remove_range(context, key, "zremrangebylex", |set| set.interval(&interval, false, 0))
+    let mut ranks = None;
+    remove_range(context, key, "zremrangebylex", |set| {
+        let range = set.interval(&interval, false, 0);
+        if !range.is_empty() && !set.is_ordered_for(&interval) {
+            ranks = Some(rank_words(&range));
+        }
+        range
+    })?;
+    if let Some([first, last]) = ranks {
+        context.propagate_instead([b"ZREMRANGEBYRANK".as_slice(), key, first.as_bytes(), last.as_bytes()]);
+    }
+    Ok(())
 }
 
 fn remove_range(

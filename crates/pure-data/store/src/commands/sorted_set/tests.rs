@@ -117,6 +117,22 @@ fn effects_are_the_same_everywhere() {
 }
 
 #[test]
+fn a_range_by_name_among_different_scores_is_propagated_by_rank() {
+    let mut fixture = Fixture::default();
+    fixture.check_all(&[("ZADD equal 0 a 0 b 0 c", ":3"), ("ZADD mixed 0 a 0 b 1 c 2 d", ":4")]);
+    for (line, propagated) in [
+        ("ZRANGESTORE copy equal [b + BYLEX", "ZRANGESTORE copy equal [b + BYLEX"),
+        ("ZREMRANGEBYLEX equal [b +", "ZREMRANGEBYLEX equal [b +"),
+        ("ZRANGESTORE copy mixed [c [a BYLEX REV LIMIT 0 2", "ZRANGESTORE copy mixed 1 2"),
+        ("ZRANGESTORE copy mixed [x + BYLEX", "ZRANGESTORE copy mixed 1 0"),
+        ("ZREMRANGEBYLEX mixed [b [c", "ZREMRANGEBYRANK mixed 1 2"),
+    ] {
+        assert_eq!(fixture.propagated(line), [propagated]);
+    }
+    assert!(fixture.propagated("ZRANGESTORE copy mixed [x + BYLEX").is_empty());
+}
+
+#[test]
 fn changes_are_counted_one_by_one() {
     let mut fixture = Fixture::default();
     for (line, dirty) in [

@@ -243,6 +243,13 @@ impl SortedSet {
         }
     }
 
+    /// Whether [`SortedSet::interval`] gives the same result for each copy of this set. A search by name
+    /// among different scores does not, because it depends on the encoding and on the shape of the tree.
+    pub fn is_ordered_for(&self, interval: &Interval<'_>) -> bool {
+        matches!(interval, Interval::Score(_))
+            || self.iter().next_back().map(|(_, score)| score) == self.lowest_score()
+    }
+
     /// The members with these indexes, in order, from either end.
     pub fn range(&self, range: Range<usize>) -> Iter<'_> {
         Iter(match self {
