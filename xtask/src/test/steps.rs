@@ -61,6 +61,7 @@ pub const STEPS: &[Step] = &[
             "diff --ops 20000 --proxy 3",
             "diff --ops 20000 --forwarding",
             "diff --ops 10000 --forwarding --cluster",
+            "diff --ops 20000 --forwarding --reply-slice-size 20",
         ]),
     ),
     Step {

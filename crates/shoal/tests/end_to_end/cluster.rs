@@ -26,6 +26,8 @@ mod newer_commands;
 mod newer_servers;
 #[cfg(feature = "long-tests")]
 mod one_server;
+#[cfg(feature = "long-tests")]
+mod operands;
 mod rejoin;
 #[cfg(feature = "long-tests")]
 mod reply_memory;

@@ -8,8 +8,9 @@
 use super::gathered::{self, DatabaseKey, measure, named_keys, questions, store};
 use super::{Plan, PlanRun, Planned, Stop, check, integer, narrowing};
 use crate::attempt::{Call, Peer};
+use shoal_protocol::CommandId;
 use shoal_protocol::command::{Flags, KeyFlags};
-use shoal_protocol::keys;
+use shoal_protocol::keys::{self, KeyPosition};
 use shoal_protocol::slot::key_slot;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,7 +25,7 @@ pub(super) fn run(plan_run: &mut PlanRun<'_, '_>) -> Planned {
     if sizes.clone().all(|(_, bytes)| bytes < large_bytes) {
         return gathered::run(plan_run);
     }
-    let operands = keys_with(plan, |flags| !flags.contains(KeyFlags::OW));
+    let operands = keys_with(plan, |position| !is_replaced(plan, position));
     let mut shares: BTreeMap<Option<Peer>, (u64, u16)> = BTreeMap::new();
     let operands = Vec::from_iter(sizes.filter(|(database_key, _)| operands.contains(database_key)));
     for &(database_key, bytes) in &operands {
@@ -43,7 +44,7 @@ pub(super) fn run(plan_run: &mut PlanRun<'_, '_>) -> Planned {
     let fetched =
         if guests.is_empty() { Vec::new() } else { narrowing::fetch(plan_run, &guests, &operands)? };
     let writes = plan.command.flags.contains(Flags::WRITE);
-    let results = keys_with(plan, |flags| writes && !flags.contains(KeyFlags::RO));
+    let results = keys_with(plan, |position| writes && !position.flags.contains(KeyFlags::RO));
     let replies = plan_run.ask(|| {
         let arrivals = guests.iter().zip(&fetched);
         let arrivals =
@@ -63,10 +64,16 @@ pub(super) fn run(plan_run: &mut PlanRun<'_, '_>) -> Planned {
     if calls.is_empty() { Ok(reply.clone()) } else { Err(Stop::Write(calls, reply.clone())) }
 }
 
-/// The keys that the command names with such flags.
-fn keys_with(plan: &Plan, is_meant: impl Fn(KeyFlags) -> bool) -> BTreeSet<DatabaseKey> {
+/// Whether the command ignores the earlier value of this key. Redis's table gives the destination of
+/// SINTERSTORE the flag `RW`, although that command overwrites it too.
+fn is_replaced(plan: &Plan, position: &KeyPosition) -> bool {
+    position.flags.contains(KeyFlags::OW) || plan.command.id == CommandId::Sinterstore && position.index == 1
+}
+
+/// The keys that the command names at such positions.
+fn keys_with(plan: &Plan, is_meant: impl Fn(&KeyPosition) -> bool) -> BTreeSet<DatabaseKey> {
     let mut positions = Vec::new();
     keys::find(plan.command, &plan.step.words.request(), &mut positions);
-    let meant = positions.into_iter().filter(|position| is_meant(position.flags));
+    let meant = positions.into_iter().filter(is_meant);
     meant.map(|position| (plan.step.database, plan.word(position.index).to_vec())).collect()
 }

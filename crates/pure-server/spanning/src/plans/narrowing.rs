@@ -4,7 +4,7 @@ use super::gathered::{DatabaseKey, questions, store};
 use super::{Plan, PlanRun, Stop, check};
 use crate::attempt::Call;
 use crate::message::{SlotCommand, StepKind};
-use crate::words::Words;
+use crate::words::{Words, parse};
 use shoal_protocol::CommandId;
 use shoal_protocol::scanner::{bulk, elements};
 use shoal_protocol::slot::key_slot;
@@ -24,7 +24,9 @@ pub(super) fn fetch<'a>(
         operands.iter().find(|(other, _)| *other == database_key).map_or(0, |(_, bytes)| *bytes)
     };
     let large_bytes = plan_run.surroundings.large_bytes.unwrap_or(u64::MAX);
-    let filter = filter_of(plan, operands);
+    // The command itself decides which error comes first.
+    let has_valid_arguments = !plan_run.without_keys(&plan.step).starts_with(b"-");
+    let filter = if has_valid_arguments { filter_of(plan, operands) } else { None };
     let is_narrowed = |guest: &DatabaseKey| {
         filter.is_some_and(|(other, bytes)| {
             other != guest && size_of(guest) >= large_bytes.max(bytes.saturating_mul(GAIN_MIN))
@@ -110,6 +112,7 @@ pub(super) fn page(plan_run: &mut PlanRun<'_, '_>) -> Result<Option<[SlotCommand
 fn filter_of<'p>(plan: &Plan, operands: &[(&'p DatabaseKey, u64)]) -> Option<(&'p DatabaseKey, u64)> {
     use CommandId as Id;
     let first_index = match plan.command.id {
+        Id::Zinter | Id::Zinterstore if !has_commutative_scores(plan) => return None,
         Id::Sinter | Id::Sinterstore | Id::Sintercard | Id::Zinter | Id::Zinterstore | Id::Zintercard => {
             return operands.iter().min_by_key(|(_, bytes)| *bytes).copied();
         }
@@ -119,6 +122,15 @@ fn filter_of<'p>(plan: &Plan, operands: &[(&'p DatabaseKey, u64)]) -> Option<(&'
         _ => return None,
     };
     operands.iter().find(|(database_key, _)| database_key.1 == plan.word(first_index)).copied()
+}
+
+/// Whether the scores of an intersection stay the same if narrowing changes the order of the operands' sizes,
+/// which is the order of the sum. With three numbers, that order decides the rounding. A product of 0 and
+/// infinity also counts differently in the first place.
+fn has_commutative_scores(plan: &Plan) -> bool {
+    let operands = plan.keys.len() - usize::from(plan.command.id == CommandId::Zinterstore);
+    let options = plan.step.words.iter().skip(plan.keys.iter().max().map_or(0, |last| last + 1));
+    operands == 2 && options.filter_map(parse::<f64>).all(f64::is_normal)
 }
 
 /// The commands that remove from a key the members that the filter lacks. The scores stay.
