@@ -4,7 +4,7 @@
 use crate::client::{Cluster, LinkedNode};
 use crate::context::{Context, Entry};
 use crate::error::{Outcome, abort, fail};
-use crate::joining::{meet_words, wait_for_join};
+use crate::joining::{meet_words, wait_for_join, wait_for_roles};
 use crate::node::{Node, format_slots, parse_address};
 use crate::operator::{ManagerStyle, Operator, log, out};
 use crate::{check, layout, links, serving};
@@ -64,6 +64,7 @@ pub fn run(command: &Create, context: &Context) -> Outcome<i32> {
     let replicas = members.iter_mut().enumerate().filter(|(index, _)| is_replica(*index));
     let are_linked = links::wait(replicas.map(|(_, member)| member), context);
     serving::wait(members.iter_mut(), context)?;
+    wait_for_roles(&mut members, followers.len(), context)?;
     let Some(first) = members.first() else { return Ok(0) };
     let entry = Entry { host: first.node.host.clone(), port: first.node.port };
     drop(members);

@@ -18,6 +18,8 @@ const DOT_INTERVAL: Duration = Duration::from_secs(1);
 const JOIN_COMPLAINT_S: u64 = 20;
 /// The additional time for each node, in seconds.
 const JOIN_COMPLAINT_PER_NODE_S: f64 = 0.15;
+/// A node hears from each other one within half of `cluster-node-timeout`, which is 15 seconds by default.
+const ROLES_WAIT: Duration = Duration::from_secs(10);
 /// The difference between the bus port and the client port, unless a node reports another bus port.
 const BUS_PORT_OFFSET: i64 = 10_000;
 /// The advice for nodes that do not join.
@@ -51,6 +53,20 @@ pub(crate) fn wait_for_join(members: &mut [LinkedNode], context: &Context) -> Ou
 /// Like [`wait_for_join`], but prints only errors and the notices about a long wait.
 pub(crate) fn wait_quietly(members: &mut [LinkedNode], context: &Context) -> Outcome {
     wait(members, &context.silent(), &Deadline::of_wait(context))
+}
+
+/// Waits until every node lists this many replicas. Until then, it shows the others as primaries without
+/// slots. The cluster already works, so the end of the time is not an error.
+pub(crate) fn wait_for_roles(members: &mut [LinkedNode], replicas: usize, context: &Context) -> Outcome {
+    let deadline = Deadline::of_answer(ROLES_WAIT.min(context.access.limits.wait), &context.operator);
+    let subject = "all nodes to learn which of them are replicas.";
+    deadline.wait(subject, || Ok(know_replicas(&check::views(members), replicas))).map(drop)
+}
+
+/// A node that does not answer is left to the check that follows.
+fn know_replicas(views: &[Option<Vec<Node>>], replicas: usize) -> bool {
+    let listed = |view: &Vec<Node>| view.iter().filter(|node| node.primary_id.is_some()).count();
+    views.iter().flatten().all(|view| listed(view) >= replicas)
 }
 
 fn wait(members: &mut [LinkedNode], context: &Context, deadline: &Deadline) -> Outcome {
@@ -148,6 +164,20 @@ fn complain_of_links(operator: &Operator, addresses: &[String], views: &[Option<
 mod tests {
     use super::*;
     use crate::node::parse_nodes;
+
+    #[test]
+    fn a_replica_is_known_when_all_nodes_list_it() {
+        let [primary, replica] = ['a', 'b'].map(|id| id.to_string().repeat(40));
+        let view = |role: &str| {
+            let lines = format!(
+                "{primary} h:1@2 master - 0 0 1 connected 0-16383\n{replica} h:3@4 {role} 0 0 1 connected\n"
+            );
+            Some(parse_nodes(&lines).unwrap())
+        };
+        let informed = view(&format!("slave {primary}"));
+        assert!(know_replicas(&[informed.clone(), None], 1));
+        assert!(!know_replicas(&[informed, view("master -")], 1));
+    }
 
     #[test]
     fn nodes_have_joined_when_all_know_each_other() {
