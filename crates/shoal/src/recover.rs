@@ -77,13 +77,11 @@ fn command() -> Command {
         .arg(
             flag("replace")
                 .conflicts_with("add-missing")
-                .help("Also overwrites the conflicting keys, which undoes their newer writes"),
+                .help("Also overwrites or creates all conflicting keys, which undoes their newer writes"),
         )
-        .arg(
-            flag("dismiss")
-                .conflicts_with_all(["replace", "add-missing", "match", "into"])
-                .help("Gives the losses up, and deletes their files at the servers"),
-        )
+        .arg(flag("dismiss").conflicts_with_all(["replace", "add-missing", "match", "into"]).help(
+            "Keeps the present values of all keys, takes the losses off the list, and deletes their files",
+        ))
         .arg(
             option("into", "ADDRESS")
                 .value_parser(check_servers)

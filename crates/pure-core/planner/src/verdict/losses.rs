@@ -36,7 +36,9 @@ pub(super) fn remark(layout: &Layout, node: &Node, loss: &Loss) -> Remark {
     let text = format!(
         "{address} reports the {kind} {id}, of {keys} {noun}{slots} since {since}. {reason}. {whereabouts}"
     );
-    let dismissal = format!("`shoal recover {address} --loss {id} --dismiss` accepts the loss.");
+    let dismissal = format!(
+        "`shoal recover {address} --loss {id} --dismiss` accepts the loss, and leaves all keys as they are."
+    );
     let copy = node.facts().and_then(|facts| facts.copy.as_ref());
     let advice = if loss.last_copy == LastCopy::None {
         dismissal

@@ -346,7 +346,7 @@ impl Export {
         match (self.state, message) {
             (_, LinkMessage::Ack) => {}
             (_, LinkMessage::GaveUp) => {
-                self.fail("The receiving node has given up".to_owned(), outputs);
+                self.fail(TARGET_GAVE_UP.to_owned(), outputs);
             }
             (ExportState::Streaming, LinkMessage::RequestPause) => self.state = ExportState::WaitingToPause,
             // The grant would have to be taken back at once.
@@ -440,4 +440,6 @@ impl Export {
 
 const LINK_LOST: &str =
     "Connection lost to target. Check CLUSTER GETSLOTMIGRATIONS on the target node for more information.";
+const TARGET_GAVE_UP: &str =
+    "The receiving node has given up. CLUSTER GETSLOTMIGRATIONS on that node shows the reason.";
 const UNEXPECTED: &str = "Unexpected state machine transition";

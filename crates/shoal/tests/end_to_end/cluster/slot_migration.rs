@@ -67,7 +67,7 @@ fn migrate_until_done(cluster: &Cluster, from: usize, to: usize, slots: (u16, u1
     wait_for(&format!("slots {slots:?} move to node {to}"), LATER, || {
         assert_eq!(migrate(cluster, from, to, slots), "OK");
         let [state, message] = outcome(cluster, from, &format!("{}-{}", slots.0, slots.1));
-        assert!(state == "success" || message == "The receiving node has given up", "{message}");
+        assert!(state == "success" || message.starts_with("The receiving node has given up"), "{message}");
         state == "success"
     });
 }

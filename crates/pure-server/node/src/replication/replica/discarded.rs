@@ -68,10 +68,15 @@ impl Tail {
             };
             below.warn(&format!("This node discards {saved} writes that the new primary lacks. {location}."));
         }
-        if *skipped > 0 || *missing_bytes > 0 {
+        if *skipped > 0 {
             below.warn(&format!(
-                "This node discards {missing_bytes} bytes of writes that its backlog lacks, and {skipped} writes that \
-                 cannot be saved."
+                "The new primary lacks {skipped} further writes that {FILE_NAME} cannot hold."
+            ));
+        }
+        if *missing_bytes > 0 {
+            below.warn(&format!(
+                "The new primary lacks {missing_bytes} bytes of this node's writes that have left its backlog, so \
+                 {FILE_NAME} does not list them."
             ));
         }
     }
