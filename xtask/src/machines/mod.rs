@@ -7,6 +7,7 @@
 //! ```
 //! The command starts itself again in private namespaces. Their end removes all networks and processes.
 
+mod all_types;
 mod losses;
 mod site;
 mod upgrade;
@@ -29,6 +30,9 @@ pub struct Options {
     /// Instead of losing machines, upgrade them from this program, with TLS, forwarding and a following backup
     #[arg(long, value_name = "PATH", conflicts_with_all = ["load", "pause"])]
     upgrade_from: Option<PathBuf>,
+    /// After the upgrade, return to the older program
+    #[arg(long, requires = "upgrade_from")]
+    roll_back: bool,
     /// The program to test instead of a new build
     #[arg(long, value_name = "PATH")]
     binary: Option<PathBuf>,
@@ -52,11 +56,12 @@ pub fn run(options: Options) -> Outcome<()> {
             (None, Some(seconds)) => command.arg(format!("--load={seconds}")),
             (None, None) => command.arg(format!("--pause={}", options.pause)),
         };
+        command.args(options.roll_back.then_some("--roll-back"));
         return process::run(&mut command).map_err(|_| "the run has failed".to_owned());
     };
     let mut site = Site::new(older.as_ref().unwrap_or(&binary).clone(), directory)?;
     let outcome = match (older, options.load) {
-        (Some(_), _) => upgrade::play(&mut site, binary),
+        (Some(_), _) => upgrade::play(&mut site, binary, options.roll_back),
         (None, Some(seconds)) => losses::load(&mut site, Duration::from_secs(seconds)),
         (None, None) => losses::replace_all(&mut site, Duration::from_secs(options.pause)),
     };

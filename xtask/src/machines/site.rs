@@ -1,7 +1,7 @@
 //! The machines and their network.
 
 use serde_json::Value;
-use shoal_client::wait_for;
+use shoal_client::{Address, Client, Timeouts, wait_for};
 use shoal_harness::writer::{Entrance, Writer};
 use shoal_harness::{Daemon, Outcome, process};
 use std::path::{Path, PathBuf};
@@ -132,4 +132,11 @@ impl Machine {
 
 pub fn shell(script: &str) -> Outcome<()> {
     process::run(Command::new("sh").args(["-ec", script]))
+}
+
+pub fn connect(host: &str, port: u16) -> Outcome<Client> {
+    let address = Address::Tcp { host: host.to_owned(), port: port.into() };
+    let mut client = Client::connect(&address, Timeouts::all(LIMIT)).map_err(|error| error.to_string())?;
+    client.run(&["AUTH", PASSWORD]).map_err(|error| error.to_string())?;
+    Ok(client)
 }
