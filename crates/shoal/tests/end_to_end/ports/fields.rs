@@ -11,12 +11,14 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::process::Command;
 
-const RELEASES: [(&str, &str); 5] = [
+const RELEASES: [(&str, &str); 6] = [
     ("32bddf6", include_str!("fields/32bddf6.txt")),
     ("7a0db68", include_str!("fields/7a0db68.txt")),
     ("c478660", include_str!("fields/c478660.txt")),
     ("49e4863", include_str!("fields/49e4863.txt")),
     ("0.3.0", include_str!("fields/0.3.0.txt")),
+    // This list includes all fields of 0.4.0.
+    ("0.5.0", include_str!("fields/0.5.0.txt")),
 ];
 /// The tests of the manager compare its output with this schema.
 const SCHEMA: &str = include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/manager-schema.json"));
