@@ -62,6 +62,7 @@ pub const STEPS: &[Step] = &[
             "diff --ops 20000 --forwarding",
             "diff --ops 10000 --forwarding --cluster",
             "diff --ops 20000 --forwarding --reply-slice-size 20",
+            "diff --ops 8000 --forwarding --reply-slice-size 20 --group set",
         ]),
     ),
     Step {
