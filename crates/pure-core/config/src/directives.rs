@@ -722,7 +722,12 @@ directives! {
     latency_tracking: bool = true, "latency-tracking", Kind::Bool, [];
     /// The percentiles that INFO shows.
     latency_tracking_info_percentiles: Percentiles = Percentiles(vec![50.0, 99.0, 99.9]), "latency-tracking-info-percentiles", Kind::Special("numbers from 0 to 100"), [MULTIPLE];
-    /// The classes of keyspace notifications that the server publishes.
+    /// The keyspace notifications that the server publishes. `K` selects the channels `__keyspace@DB__:KEY`,
+    /// and `E` the channels `__keyevent@DB__:EVENT`. Add the classes of events: `x` expired keys, `e` evicted
+    /// keys, `g` commands for any type, `$` strings, `l` lists, `s` sets, `h` hashes, `z` sorted sets, `t`
+    /// streams, `a` arrays, `b` compressed bitmaps, `d` JSON and time series, or `A` for all these. `n`
+    /// adds new keys, `m` missed keys, `o` overwritten values and `c` changed types. `S`, `T`, `I` and `V`
+    /// select the channels `__subkey…`, which name the fields of hashes.
     notify_keyspace_events: KeyspaceEvents = KeyspaceEvents(0), "notify-keyspace-events", Kind::Special("letters of Ag$lshzxeKEtmdnocabSTIV"), [];
     /// Whether the slow log records the CPU time of a command beside its duration (Redis 8.12).
     off_cpu_tracking: bool = true, "off-cpu-tracking", Kind::Bool, [NEWER];
