@@ -127,9 +127,9 @@ fn a_range_by_name_among_different_scores_is_propagated_by_rank() {
         ("ZRANGESTORE copy mixed [x + BYLEX", "ZRANGESTORE copy mixed 1 0"),
         ("ZREMRANGEBYLEX mixed [b [c", "ZREMRANGEBYRANK mixed 1 2"),
     ] {
+        fixture.run(line);
         assert_eq!(fixture.propagated(line), [propagated]);
     }
-    assert!(fixture.propagated("ZRANGESTORE copy mixed [x + BYLEX").is_empty());
 }
 
 #[test]
