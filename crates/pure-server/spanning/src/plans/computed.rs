@@ -6,7 +6,8 @@
 //! ```
 
 use super::gathered::{self, DatabaseKey, measure, named_keys, questions, store};
-use super::{Plan, PlanRun, Planned, Stop, check, integer, narrowing};
+use super::narrowing::{self, Fetched};
+use super::{Plan, PlanRun, Planned, Stop, check, integer, sum_order};
 use crate::attempt::{Call, Peer};
 use shoal_protocol::CommandId;
 use shoal_protocol::command::{Flags, KeyFlags};
@@ -42,20 +43,22 @@ pub(super) fn run(plan_run: &mut PlanRun<'_, '_>) -> Planned {
             .filter(|database_key| owner(database_key) != worker),
     );
     let fetched =
-        if guests.is_empty() { Vec::new() } else { narrowing::fetch(plan_run, &guests, &operands)? };
+        if guests.is_empty() { Fetched::default() } else { narrowing::fetch(plan_run, &guests, &operands)? };
+    let own_steps = if fetched.is_narrowed { sum_order::steps(plan_run)? } else { vec![plan.step.clone()] };
+    let reply_index = guests.len() + own_steps.len() - 1;
     let writes = plan.command.flags.contains(Flags::WRITE);
     let results = keys_with(plan, |position| writes && !position.flags.contains(KeyFlags::RO));
     let replies = plan_run.ask(|| {
-        let arrivals = guests.iter().zip(&fetched);
+        let arrivals = guests.iter().zip(&fetched.values);
         let arrivals =
             arrivals.map(|(database_key, [dump, expiry])| store(plan, database_key, dump, expiry).step);
         let departures =
             results.iter().flat_map(|database_key| questions(plan, database_key)).map(|call| call.step);
-        let steps = arrivals.chain([plan.step.clone()]).chain(departures);
+        let steps = arrivals.chain(own_steps).chain(departures);
         steps.map(|step| narrowing::on_scratch(slot, step)).collect()
     })?;
     check(replies)?;
-    let Some((reply, values)) = replies.get(guests.len()..).and_then(<[_]>::split_first) else {
+    let Some((reply, values)) = replies.get(reply_index..).and_then(<[_]>::split_first) else {
         return Ok(Vec::new());
     };
     let stored = results.iter().zip(values.as_chunks().0);

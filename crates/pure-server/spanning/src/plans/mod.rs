@@ -11,6 +11,7 @@ mod narrowing;
 mod sorted_moves;
 mod split;
 mod streams;
+mod sum_order;
 mod transfers;
 mod whole;
 

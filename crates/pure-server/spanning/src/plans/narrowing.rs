@@ -4,7 +4,7 @@ use super::gathered::{DatabaseKey, questions, store};
 use super::{Plan, PlanRun, Stop, check};
 use crate::attempt::Call;
 use crate::message::{SlotCommand, StepKind};
-use crate::words::{Words, parse};
+use crate::words::Words;
 use shoal_protocol::CommandId;
 use shoal_protocol::scanner::{bulk, elements};
 use shoal_protocol::slot::key_slot;
@@ -12,13 +12,21 @@ use shoal_protocol::slot::key_slot;
 /// An operand is narrowed if it is at least this many times as large as the filter.
 const GAIN_MIN: u64 = 4;
 
-/// Returns the replies to [`questions`] for each guest. A large operand of an intersection or a difference
-/// keeps only the members that a small one has too. `operands` has the sizes of all.
+/// The operands that travel to the node that runs the command.
+#[derive(Default)]
+pub(super) struct Fetched<'a> {
+    /// The replies to [`questions`] for each guest.
+    pub values: Vec<[&'a [u8]; 2]>,
+    pub is_narrowed: bool,
+}
+
+/// Fetches the guests. A large operand of an intersection or a difference keeps only the members that a small
+/// one has too. `operands` has the sizes of all.
 pub(super) fn fetch<'a>(
     plan_run: &mut PlanRun<'a, '_>,
     guests: &[&DatabaseKey],
     operands: &[(&DatabaseKey, u64)],
-) -> Result<Vec<[&'a [u8]; 2]>, Stop> {
+) -> Result<Fetched<'a>, Stop> {
     let plan = plan_run.plan;
     let size_of = |database_key: &DatabaseKey| {
         operands.iter().find(|(other, _)| *other == database_key).map_or(0, |(_, bytes)| *bytes)
@@ -55,7 +63,7 @@ pub(super) fn fetch<'a>(
         let [dump, expiry] = replies.split_off(..count)?.last_chunk()?;
         Some([dump.as_slice(), expiry])
     };
-    Ok(guests.iter().filter_map(value_of).collect())
+    Ok(Fetched { values: guests.iter().filter_map(value_of).collect(), is_narrowed: arrival.is_some() })
 }
 
 /// A step for the keys of one message, at the owner of this slot.
@@ -112,7 +120,6 @@ pub(super) fn page(plan_run: &mut PlanRun<'_, '_>) -> Result<Option<[SlotCommand
 fn filter_of<'p>(plan: &Plan, operands: &[(&'p DatabaseKey, u64)]) -> Option<(&'p DatabaseKey, u64)> {
     use CommandId as Id;
     let first_index = match plan.command.id {
-        Id::Zinter | Id::Zinterstore if !has_commutative_scores(plan) => return None,
         Id::Sinter | Id::Sinterstore | Id::Sintercard | Id::Zinter | Id::Zinterstore | Id::Zintercard => {
             return operands.iter().min_by_key(|(_, bytes)| *bytes).copied();
         }
@@ -122,15 +129,6 @@ fn filter_of<'p>(plan: &Plan, operands: &[(&'p DatabaseKey, u64)]) -> Option<(&'
         _ => return None,
     };
     operands.iter().find(|(database_key, _)| database_key.1 == plan.word(first_index)).copied()
-}
-
-/// Whether the scores of an intersection stay the same if narrowing changes the order of the operands' sizes,
-/// which is the order of the sum. With three numbers, that order decides the rounding. A product of 0 and
-/// infinity also counts differently in the first place.
-fn has_commutative_scores(plan: &Plan) -> bool {
-    let operands = plan.keys.len() - usize::from(plan.command.id == CommandId::Zinterstore);
-    let options = plan.step.words.iter().skip(plan.keys.iter().max().map_or(0, |last| last + 1));
-    operands == 2 && options.filter_map(parse::<f64>).all(f64::is_normal)
 }
 
 /// The commands that remove from a key the members that the filter lacks. The scores stay.
