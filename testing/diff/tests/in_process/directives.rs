@@ -301,7 +301,7 @@ fn a_file_is_rewritten_as_redis_does() {
             Path::new(".").canonicalize().map(|_| redis.directory.path().display().to_string()).unwrap()
         );
         config.load(joined.as_bytes(), Mode::Server, &mut Nowhere).unwrap();
-        let users = ["default on nopass ~* &* +@all".to_string()];
+        let users = ["user default on nopass ~* &* +@all".to_string()];
         let ours = config.rewrite(text.as_bytes(), Some(&users));
         let theirs = std::fs::read(&conf).unwrap();
         assert_eq!(arranged(&ours), arranged(&theirs), "{text}");
