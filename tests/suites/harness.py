@@ -8,7 +8,6 @@ import os
 import shutil
 import subprocess
 import sys
-import tarfile
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Iterator
@@ -57,8 +56,7 @@ def install_python(directory: Path, lists: Path) -> None:
     sources = directory / "sources"
     call(*pip, "download", "--no-deps", "--no-binary=:all:", "--no-build-isolation", "-d", sources, "-r", lists / "sources.txt")
     for path in list(sources.glob("*.tar.gz")):
-        with tarfile.open(path) as archive:
-            archive.extractall(sources, filter="data")
+        call("tar", "--extract", "--no-same-owner", "--file", path, "--directory", sources)
     stamp.write_text(pins)
 
 
