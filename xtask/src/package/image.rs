@@ -57,7 +57,7 @@ pub fn make(contents: &Contents, output: &Path) -> Outcome<PathBuf> {
         "config": {
             "Entrypoint": ["/usr/bin/shoal"],
             "Cmd": ["server"],
-            "Env": ["PATH=/usr/bin"],
+            "Env": environment(&libraries),
             "WorkingDir": "/data",
             "User": USER,
             "Volumes": {"/data": {}},
@@ -77,6 +77,17 @@ pub fn make(contents: &Contents, output: &Path) -> Outcome<PathBuf> {
     let path = output.join(format!("shoal-{}{suffix}-image.tar", contents.version));
     tar(&image.0, ".", &path)?;
     Ok(path)
+}
+
+/// The image has no cache of the loader, which would otherwise miss a library outside its default directories.
+fn environment(libraries: &[&str]) -> Vec<String> {
+    let directories = libraries.iter().filter_map(|library| Some(library.rsplit_once('/')?.0));
+    let directories = Vec::from_iter(BTreeSet::from_iter(directories));
+    let mut variables = vec!["PATH=/usr/bin".to_owned()];
+    if !directories.is_empty() {
+        variables.push(format!("LD_LIBRARY_PATH={}", directories.join(":")));
+    }
+    variables
 }
 
 fn copy_authorities(layer: &Tree) -> Outcome<()> {
