@@ -256,6 +256,8 @@ pub fn value(data: &[u8]) {
         assert!(fixture.effects.dirty == 0 && fixture.effects.changed_keys.is_empty());
         return;
     }
+    // The protection belongs to the key, so DUMP leaves it out, although the digest has it.
+    fixture.run("BLESS CLEAR k NO-EVICT");
     travel(&mut fixture);
     let kind = fixture.run("TYPE k");
     fixture.run("OBJECT ENCODING k");
