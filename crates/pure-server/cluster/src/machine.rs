@@ -758,7 +758,7 @@ impl ClusterMachine {
     /// Returns the header for all messages, with the saved and confirmed state of this node.
     fn header(&self) -> Header {
         Header {
-            replication_offset: self.health.status().replication_offset,
+            replication_offset: self.health.offset_of_data(),
             cluster_failed: !self.health.is_ok(),
             // The replica must know all slots before it claims them.
             paused: self.hand_over.shows_pause(&self.state) && self.announcements.is_current(),

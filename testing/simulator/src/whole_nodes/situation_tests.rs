@@ -146,6 +146,11 @@ fn a_replaced_primary_leaves_its_last_slot_to_its_successor() {
     check_seed("a replaced primary has an unconfirmed claim", 15_000_027);
 }
 
+#[test]
+fn the_marks_of_a_backup_do_not_hide_that_a_primary_has_restarted_with_old_files() {
+    check_seed("a restarted primary outgrows the offset of its replica before it serves", 731_000_689);
+}
+
 /// The successor returns with a directory from before its promotion, so it never serves again.
 #[test]
 fn a_primary_that_has_handed_over_replaces_its_failed_successor() {

@@ -128,6 +128,10 @@ impl Health {
         self.restart_check.own_copy(&self.status)
     }
 
+    pub fn offset_of_data(&self) -> u64 {
+        self.restart_check.offset_of_data(&self.status)
+    }
+
     pub fn offset_of_copy(&self) -> u64 {
         self.restart_check.offset_of_copy(&self.status)
     }
@@ -138,7 +142,7 @@ impl Health {
     }
 
     pub fn record_loaded(&mut self) {
-        self.restart_check.record_loaded();
+        self.restart_check.record_loaded(&self.status);
     }
 
     /// Records that this node follows another primary.

@@ -19,7 +19,7 @@ use crate::tables::Node;
 use crate::view::{NodeKey, RestartStage};
 use crate::{LogLevel, NodeFlags, NodeStatus, PrimaryLink};
 use shoal_replication::{Comparison, History};
-use shoal_state_machine::Monotonic;
+use shoal_state_machine::{Monotonic, record_situation};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
@@ -41,7 +41,8 @@ pub(super) enum RestartAction {
 pub(super) struct RestartCheck {
     stage: RestartStage,
     started_at: Monotonic,
-    is_loaded: bool,
+    /// The offset of the files. `None` while they are being loaded.
+    loaded_offset: Option<u64>,
     has_had_keys: bool,
     /// See [`NodesConf::had_keys`].
     had_keys: bool,
@@ -103,8 +104,8 @@ impl RestartCheck {
     }
 
     /// Records that the executor has loaded its files, and has reported its status since.
-    pub fn record_loaded(&mut self) {
-        self.is_loaded = true;
+    pub fn record_loaded(&mut self, status: &NodeStatus) {
+        self.loaded_offset = Some(status.replication_offset);
     }
 
     /// Records that this node has replaced its primary.
@@ -159,7 +160,7 @@ impl RestartCheck {
     pub fn own_copy(&self, status: &NodeStatus) -> Option<ReplicaCopy> {
         let is_live = status.has_caught_up || self.was_caught_up;
         let is_recent = matches!(status.primary_link, PrimaryLink::Down { since_ms } if since_ms < RECENT_MS);
-        self.is_loaded.then_some(match (status.has_keys_of_shard, is_live) {
+        self.loaded_offset.is_some().then_some(match (status.has_keys_of_shard, is_live) {
             _ if matches!(status.primary_link, PrimaryLink::Up { .. }) => ReplicaCopy::Linked,
             (false, _) => ReplicaCopy::Missing,
             (true, false) => ReplicaCopy::Stored,
@@ -178,6 +179,13 @@ impl RestartCheck {
         }
     }
 
+    /// The offset that other nodes compare with theirs. It is that of the files until a primary serves.
+    /// Its stream also grows before that, because keys expire, and a backup gets its marks.
+    pub fn offset_of_data(&self, status: &NodeStatus) -> u64 {
+        let is_starting = self.stage == RestartStage::Comparing && !self.has_served;
+        self.loaded_offset.filter(|_| is_starting).unwrap_or(status.replication_offset)
+    }
+
     /// Updates the stage.
     pub fn advance(&mut self, state: &mut State, status: &NodeStatus) -> Option<RestartAction> {
         if state.exclusion().is_some() {
@@ -193,7 +201,7 @@ impl RestartCheck {
         if has_served_writes || !state.me().votes() || status.members > 1 {
             self.stage = RestartStage::Settled;
         }
-        if self.stage == RestartStage::Settled || !self.is_loaded || self.needs_status {
+        if self.stage == RestartStage::Settled || self.loaded_offset.is_none() || self.needs_status {
             return None;
         }
         if !self.has_served && is_cut_off(state) {
@@ -234,12 +242,8 @@ impl RestartCheck {
             silent.extend(state.nodes().iter().filter(is_doubtful).map(|(key, _)| key));
         }
         let best = best.map(|(key, _)| key);
-        if silent.is_empty()
-            && best.is_none()
-            && is_empty
-            && status.replication_offset == 0
-            && !self.has_served
-        {
+        let lacks_files = is_empty && self.loaded_offset == Some(0);
+        if silent.is_empty() && best.is_none() && lacks_files && !self.has_served {
             silent = self.silent_keepers(state);
         }
         let step = if silent.is_empty() {
@@ -261,9 +265,13 @@ impl RestartCheck {
     /// nodes to restore a backup. Keys without an offset are older than a recent copy, but can be newer than
     /// another one.
     fn holds_more(&self, replica: &Node, copy: ReplicaCopy, own: &NodeStatus) -> bool {
-        let of_primary = History::at_offset(own.replication_offset, own.has_keys_of_shard);
-        let has_offset = own.replication_offset > 0;
-        let has_own_stream = self.promoted_at.is_some_and(|offset| own.replication_offset >= offset);
+        let offset = self.offset_of_data(own);
+        record_situation("a restarted primary outgrows the offset of its replica before it serves", || {
+            offset < replica.replication_offset && replica.replication_offset <= own.replication_offset
+        });
+        let of_primary = History::at_offset(offset, own.has_keys_of_shard);
+        let has_offset = offset > 0;
+        let has_own_stream = self.promoted_at.is_some_and(|promoted_at| offset >= promoted_at);
         match (History::at_offset(replica.replication_offset, true).compare(&of_primary), copy) {
             (Comparison::Lost, _) => copy.has_keys(),
             (Comparison::Shorter, ReplicaCopy::Recent) => true,

@@ -50,6 +50,19 @@ fn a_primary_that_has_lost_data_hands_over() {
     }
 }
 
+/// Expired keys and the marks of a backup extend the stream of a primary that does not serve yet.
+#[test]
+fn a_stream_that_has_grown_since_the_start_does_not_hide_old_files() {
+    for (has_keys_of_shard, loaded_offset) in [(true, 99), (true, 0), (false, 0)] {
+        let mut bench = restarted(has_keys_of_shard, loaded_offset);
+        let grown = NodeStatus { replication_offset: 300, has_keys_of_shard, ..NodeStatus::default() };
+        bench.tell(NodeMessage::Status(grown));
+        assert!(is_asked_after(&mut bench, ReplicaCopy::Recent), "{has_keys_of_shard} {loaded_offset}");
+        // The replica waits for this offset before it takes over.
+        assert_eq!(bench.machine.header().replication_offset, loaded_offset);
+    }
+}
+
 /// The replica has offset 100. Beyond the promotion at offset 50, its stream is another one.
 #[test]
 fn the_offset_of_a_predecessor_counts_only_against_files_from_before_the_promotion() {
