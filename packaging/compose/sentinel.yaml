@@ -2,7 +2,6 @@
 #
 # Containers change their addresses, so the Sentinels know the servers by name. A restarted server has the role of its command again,
 # until the Sentinels correct it. `replica-protect-data` keeps the newest data during that time.
-# After a failover, restart the new primary only when both replicas follow it. See the limits in docs/reference/sentinel.md.
 x-service: &service
   image: shoal
   restart: unless-stopped

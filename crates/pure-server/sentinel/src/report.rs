@@ -1,5 +1,6 @@
 //! Handles the reports of servers: new replicas, changed roles, and the progress of a failover.
 
+use crate::choice::NoReplica;
 use crate::common::Common;
 use crate::failover::Phase;
 use crate::group::{Group, Instance, Reconfiguration, Server};
@@ -132,29 +133,41 @@ impl Group {
         }
     }
 
-    /// A replica with the only copy may have taken the master's address.
-    /// It takes over there, so the configuration stays.
+    /// A replica with the newest data may be at the master's address: it has taken that address, or a promoted
+    /// server has restarted in its former role. It takes over there, so the configuration stays.
     fn master_is_replica(&self, common: &mut Common) {
-        let master = &self.master;
         let has_lasted = self
             .agreed_down_since
             .is_some_and(|at| common.now.monotonic.ms_since(at) >= self.settings.down_after_ms);
-        let has_no_source =
-            master.replica.is_refusing || self.is_followed_by(common, master.sighting.report());
-        if has_lasted
-            && has_no_source
-            && master.sighting.standing().has_data()
-            && master.replica.priority > 0
-            && self.failover.phase == Phase::None
-            && self.choose(common).is_err()
-            && self.send_role(common, &Instance::Master, None)
-        {
-            let address = &master.address;
+        if !has_lasted || self.failover.phase != Phase::None || !self.can_restore_master(common) {
+            return;
+        }
+        let data = match self.choose(common) {
+            Err(NoReplica::OlderThanMaster(_)) => "the newest data",
+            Err(NoReplica::Refused(_)) if self.master_lacks_source(common) => "the only copy",
+            _ => return,
+        };
+        if self.send_role(common, &Instance::Master, None) {
+            let address = &self.master.address;
             let name = &self.name;
-            let text =
-                format!("{address} is a replica with the only copy of '{name}', and becomes its master");
+            let text = format!("{address} is a replica with {data} of '{name}', and becomes its master");
             common.log(Level::Warning, text);
         }
+    }
+
+    /// Whether the replica at the master's address follows a server that it refuses, itself, or a failed member.
+    fn master_lacks_source(&self, common: &Common) -> bool {
+        let report = &self.master.replica;
+        let is_followed = |address: &Address| {
+            report
+                .master
+                .as_ref()
+                .is_some_and(|followed| common.names.is_same(followed, address) == Some(true))
+        };
+        let mut failed = self.replicas.values().filter(|server| server.down_since.is_some());
+        report.is_refusing
+            || is_followed(&self.master.address)
+            || failed.any(|server| is_followed(&server.address))
     }
 
     fn add_replicas(&mut self, common: &mut Common, addresses: Vec<Address>) {

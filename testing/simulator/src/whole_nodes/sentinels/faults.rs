@@ -1,9 +1,11 @@
 //! Causes the faults of a plan. No Sentinel can bring back data without a copy, so faults spare the last
 //! file that has the data of the group.
 
+use crate::addresses::address;
 use crate::whole_nodes::plan::Fault;
 use crate::whole_nodes::servers::Servers;
 use crate::whole_nodes::servers::copies::OWN;
+use crate::world::PORT;
 
 pub(super) fn cause(servers: &mut Servers, fault: Fault, nodes: &[usize], for_us: u64) {
     let node = nodes[0];
@@ -16,6 +18,9 @@ pub(super) fn cause(servers: &mut Servers, fault: Fault, nodes: &[usize], for_us
             for &node in nodes {
                 if may_stop(servers, node) {
                     stop(servers, fault, &[node], for_us);
+                    if servers.rng().chance(1, 4) {
+                        restore_first_role(servers, node);
+                    }
                 }
             }
         }
@@ -46,6 +51,16 @@ pub(super) fn cause(servers: &mut Servers, fault: Fault, nodes: &[usize], for_us
 /// Whether the files at this address are those of a server of the group.
 pub(super) fn is_member(servers: &mut Servers, node: usize) -> bool {
     !servers.cluster.files_of(node).is_unrelated
+}
+
+/// Gives a server its first role for its next start, as the command line of a container does.
+pub(super) fn restore_first_role(servers: &mut Servers, node: usize) {
+    let mut text = servers.cluster.settings.configuration();
+    if node > 0 {
+        text.push_str(&format!("replicaof {} {PORT}\n", address(0)));
+    }
+    servers.cluster.configure(node, text);
+    servers.cluster.record(|| format!("n{node} will start in its first role"));
 }
 
 fn stop(servers: &mut Servers, fault: Fault, nodes: &[usize], for_us: u64) {

@@ -1,5 +1,6 @@
-//! Runs [`Plan::sentinels`]. Nodes restart, lose their files and exchange their addresses, and an unrelated
-//! server takes the address of a dead one. Even seeds use `down-on-refusal yes`. The rules are:
+//! Runs [`Plan::sentinels`]. Nodes restart, sometimes in their first role, lose their files and exchange
+//! their addresses. An unrelated server takes the address of a dead one. Even seeds use
+//! `down-on-refusal yes`. The rules are:
 //!
 //! 1. An epoch has at most one leader, and a configuration epoch has one primary.
 //! 2. A running node never loses the data of its group.

@@ -153,6 +153,29 @@ fn restarts_that_no_sentinel_has_seen_do_not_make_a_primary_unrelated() {
     });
 }
 
+/// The first primary and the other replica return with older data, or stay away.
+#[test]
+fn a_promoted_server_that_restarts_as_a_replica_keeps_its_place() {
+    for away in [&[][..], &[0], &[0, 2]] {
+        check(|group, _| {
+            group.0.command(2, "CONFIG SET replica-priority 200");
+            group.stop(&[0], 12_000);
+            group.within(6000, |servers| named_primaries(servers) == [Some(1); 3]);
+            group.pass(2000);
+            group.stop(&[2], 4500);
+            group.0.write(1, "SET count 7");
+            group.cause(Fault::Kill, &SENTINELS, 11_000);
+            group.stop(&[1], 10_000);
+            (0..3).for_each(|node| faults::restore_first_role(&mut group.0, node));
+            group.pass(10_500);
+            group.stop(away, 30_000);
+            group.within(15_000, |servers| servers.cluster.is_primary(1));
+            group.within(60_000, is_healed);
+            assert_eq!([0, 1, 2].map(|node| group.count_at(node)), [Some(7); 3], "{away:?}");
+        });
+    }
+}
+
 #[test]
 fn a_restarting_replica_is_preferred_to_an_outdated_one() {
     check(|group, _| {
