@@ -84,3 +84,16 @@ fn outages_are_the_errors_that_no_single_server_sends() {
         assert_eq!(super::is_outage(text.as_bytes()), expected, "{text}");
     }
 }
+
+#[test]
+fn each_outage_that_keeps_a_script_from_starting_is_a_refusal() {
+    for (reply, expected) in [
+        ("-CLUSTERDOWN This node lacks the shared settings. It must reach most primaries", true),
+        ("-MASTERDOWN This former primary has not caught up with the new one.", true),
+        ("-MASTERDOWN This member has damaged files, and has not caught up yet.", true),
+        ("-MASTERDOWN No majority has confirmed the last writes of this replica.", true),
+        ("-CLUSTERDOWN says the script", false),
+    ] {
+        assert_eq!(super::is_script_refusal(reply.as_bytes()), expected, "{reply}");
+    }
+}

@@ -72,15 +72,19 @@ const MESSAGES: &[(Pattern, ErrorCode)] = &[
 ];
 
 /// Parts of the encoded replies with which servers refuse a script.
-const SCRIPT_REFUSALS: [&str; 9] = [
+const SCRIPT_REFUSALS: [&str; 13] = [
     "-TRYAGAIN Multiple keys request",
     "-TRYAGAIN The move of this key was interrupted",
     " is loading the dataset in memory",
     "-CLUSTERDOWN The cluster is down",
     "-CLUSTERDOWN Hash slot not served",
+    "-CLUSTERDOWN This node lacks the shared settings",
     "-READONLY You can't write against",
     "-READONLY Can not run script",
     "-MASTERDOWN Link with ",
+    "-MASTERDOWN This former primary has not caught up",
+    "-MASTERDOWN This member has damaged files",
+    "-MASTERDOWN No majority has confirmed",
     "-NOREPLICAS No majority of ",
 ];
 
