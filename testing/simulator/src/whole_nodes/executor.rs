@@ -177,8 +177,10 @@ impl Executor {
     }
 
     /// The number of keys that have expired since the start of the process.
-    pub fn expired_keys(&self) -> u64 {
-        self.node.stats().expired_keys
+    /// The number of keys, fields and members that have expired.
+    pub fn expiries(&self) -> u64 {
+        let stats = self.node.stats();
+        stats.expired_keys + stats.expired_fields
     }
 
     pub fn is_primary(&self) -> bool {

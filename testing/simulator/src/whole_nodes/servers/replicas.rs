@@ -18,7 +18,7 @@ pub(super) struct Replicas {
 #[derive(PartialEq, Eq)]
 struct State {
     life: u64,
-    expired_keys: u64,
+    expiries: u64,
     facts: Facts,
 }
 
@@ -26,10 +26,10 @@ impl Replicas {
     /// Must follow each turn of a node.
     pub fn check(&mut self, cluster: &mut Cluster, node: usize) -> Result<(), String> {
         let Some(facts) = cluster.facts(node) else { return Ok(()) };
-        let expired_keys = cluster.executor(node).map_or(0, Executor::expired_keys);
-        let state = State { life: cluster.life(node), expired_keys, facts };
+        let expiries = cluster.executor(node).map_or(0, Executor::expiries);
+        let state = State { life: cluster.life(node), expiries, facts };
         let previous = self.states.remove(&node).filter(|previous| previous.life == state.life);
-        let newly_expired = expired_keys - previous.as_ref().map_or(0, |previous| previous.expired_keys);
+        let newly_expired = expiries - previous.as_ref().map_or(0, |previous| previous.expiries);
         cluster.journal.count("expired keys", newly_expired);
         // The end of a failover resumes the paused requests of all clients.
         let is_single = self.single_write_at == Some(node)
