@@ -79,16 +79,10 @@ pub(crate) fn measure_at(member: &mut LinkedNode, slots: &[u16], measure: Measur
 pub(crate) fn require_room(cluster: &mut Cluster, transfer: &Transfer) -> Outcome {
     let reply = cluster.members[transfer.target].call(&["INFO", "memory"]).ok();
     let info = reply.as_ref().and_then(|reply| reply.as_text()).unwrap_or_default();
-    let bytes = |name| u64::try_from(info_number(&info, name)).unwrap_or(0);
-    // A full target with compression can still make room, and refuses the first key that does not fit.
-    if bytes("maxmemory") == 0
-        || bytes("compression_enabled") == 1
-        || !value_types::has_shoal(cluster, transfer.target)
-    {
+    let Some(free_bytes) = room_bytes(&info) else { return Ok(()) };
+    if !value_types::has_shoal(cluster, transfer.target) {
         return Ok(());
     }
-    let free_bytes =
-        (bytes("maxmemory") + bytes("mem_not_counted_for_evict")).saturating_sub(bytes("used_memory"));
     let mut slots = transfer.slots.clone();
     slots.sort_unstable();
     let needed_bytes: u64 = measure(cluster, transfer.source, &slots, Measure::Bytes)?.iter().sum();
@@ -101,6 +95,15 @@ pub(crate) fn require_room(cluster: &mut Cluster, transfer: &Transfer) -> Outcom
         );
     }
     Ok(())
+}
+
+/// The room of a server below its `maxmemory` and in its disk tier, from INFO memory. `None` without a limit, and
+/// with compression. Such a server can still make room, and refuses the first key that does not fit.
+fn room_bytes(info: &str) -> Option<u64> {
+    let bytes = |name| u64::try_from(info_number(info, name)).unwrap_or(0);
+    let has_limit = bytes("maxmemory") > 0 && bytes("compression_enabled") != 1;
+    let limit_bytes = bytes("maxmemory") + bytes("mem_not_counted_for_evict");
+    has_limit.then(|| limit_bytes.saturating_sub(bytes("used_memory")) + bytes("disk_tier_free_bytes"))
 }
 
 /// The number of keys that a member holds of each slot, in all databases.
@@ -129,4 +132,21 @@ fn from_statistics(member: &mut LinkedNode, slots: &[u16], measure: Measure) -> 
         }
     }
     (costs.len() == slots.len()).then_some(costs)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::room_bytes;
+
+    #[test]
+    fn the_room_of_a_target_includes_its_disk_tier() {
+        for (fields, expected) in [
+            ("maxmemory:0 used_memory:70", None),
+            ("maxmemory:100 used_memory:70 compression_enabled:1", None),
+            ("maxmemory:100 used_memory:70 mem_not_counted_for_evict:5", Some(35)),
+            ("maxmemory:100 used_memory:101 disk_tier_free_bytes:900", Some(900)),
+        ] {
+            assert_eq!(room_bytes(&(fields.replace(' ', "\r\n") + "\r\n")), expected, "{fields}");
+        }
+    }
 }
