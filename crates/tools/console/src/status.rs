@@ -18,11 +18,15 @@ const INTERVAL: Duration = Duration::from_millis(250);
 const SURVEY_TIMEOUT: Duration = Duration::from_secs(10);
 /// The number of characters of an id in the table. The cluster manager accepts them as the name of a node.
 const SHORT_ID_LENGTH: usize = 8;
-const HEADER: [&str; 9] = ["ADDRESS", "ROLE", "STATE", "SLOTS", "KEYS", "MEMORY", "REQUESTS/S", "LAG", "ID"];
+const COLUMNS: usize = 10;
+const HEADER: [&str; COLUMNS] =
+    ["ADDRESS", "ROLE", "STATE", "SLOTS", "KEYS", "MEMORY", "DISK-TIER", "REQUESTS/S", "LAG", "ID"];
 /// The columns that only a cluster has.
-const CLUSTER_COLUMNS: [usize; 2] = [3, 8];
+const CLUSTER_COLUMNS: [usize; 2] = [3, 9];
+/// The column that appears only if a node has a disk tier.
+const TIER_COLUMN: usize = 6;
 /// The columns with numbers, which are aligned to the right.
-const NUMBER_COLUMNS: std::ops::Range<usize> = 3..8;
+const NUMBER_COLUMNS: std::ops::Range<usize> = 3..9;
 
 /// Returns 1 after a fault or an unresolved loss, and otherwise 0.
 pub(crate) fn run(options: StatusOptions) -> Result<i32, String> {
@@ -47,11 +51,13 @@ pub(crate) fn run(options: StatusOptions) -> Result<i32, String> {
 fn table(picture: &Picture<'_>) -> String {
     let rows: Vec<_> =
         std::iter::once(HEADER.map(String::from)).chain(picture.rows.iter().map(cells)).collect();
-    let widths: [usize; 9] =
+    let widths: [usize; COLUMNS] =
         std::array::from_fn(|column| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0));
-    let line = |row: &[String; 9]| {
+    let has_tier = picture.rows.iter().filter_map(|row| row.facts).any(|facts| facts.tier.is_some());
+    let line = |row: &[String; COLUMNS]| {
         let shown = (0..row.len())
-            .filter(|column| picture.form == Form::Cluster || !CLUSTER_COLUMNS.contains(column));
+            .filter(|column| picture.form == Form::Cluster || !CLUSTER_COLUMNS.contains(column))
+            .filter(|column| has_tier || *column != TIER_COLUMN);
         let cell = |column: usize| {
             let padding = " ".repeat(widths[column] - row[column].chars().count());
             if NUMBER_COLUMNS.contains(&column) {
@@ -65,7 +71,7 @@ fn table(picture: &Picture<'_>) -> String {
     rows.iter().map(line).collect()
 }
 
-fn cells(row: &Row<'_>) -> [String; 9] {
+fn cells(row: &Row<'_>) -> [String; COLUMNS] {
     let member = row.member;
     let facts = row.facts.filter(|facts| facts.form != Form::Sentinel);
     let indent = if row.shard == member.id { "" } else { "  " };
@@ -78,6 +84,7 @@ fn cells(row: &Row<'_>) -> [String; 9] {
         member.has_slots().then(|| member.slot_count().to_string()),
         facts.map(|facts| facts.keys().to_string()),
         facts.map(|facts| shown_bytes(facts.memory_bytes)),
+        facts.and_then(|facts| facts.tier.as_ref()).map(|tier| shown_bytes(tier.used_bytes)),
         facts.and(row.rates).map(|rates| format!("{:.0}", rates.requests)),
         row.lag_bytes.map(shown_bytes),
         Some(member.id.chars().take(SHORT_ID_LENGTH).collect()),

@@ -1,7 +1,7 @@
 //! `shoal status ADDRESS`.
 
 use super::program::{column, node};
-use crate::support::{Certificates, Cluster, Kind, LATER, SHOAL, Setup, wait_for};
+use crate::support::{Certificates, Cluster, Kind, LATER, SHOAL, Server, Setup, wait_for};
 use serde_json::Value as Json;
 use std::process::Command;
 
@@ -13,6 +13,18 @@ fn status(words: &[&str]) -> (i32, String) {
         output.status.code().unwrap(),
         text.split(' ').filter(|word| !word.is_empty()).collect::<Vec<_>>().join(" "),
     )
+}
+
+#[test]
+fn the_size_of_the_cold_values_has_a_column() {
+    let lines = "disk-tier-dir .\ndisk-tier-size 64mb\ndisk-tier-eager yes\nsave \"\"";
+    let server = Server::shoal(lines);
+    assert_eq!(server.call(&["SET", "a", &"x".repeat(300 << 10)]), "OK");
+    let is_cold = || server.info("memory", "disk_tier_values").is_some_and(|count| count == "1");
+    wait_for("the value is cold", LATER, is_cold);
+    let (_, text) = status(&[&server.address()]);
+    assert!(text.starts_with("ADDRESS ROLE STATE KEYS MEMORY DISK-TIER REQUESTS/S LAG\n"), "{text}");
+    assert!(text.contains(" 300.0 KiB "), "{text}");
 }
 
 #[test]
