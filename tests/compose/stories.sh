@@ -114,7 +114,8 @@ cluster() {
     other=node-$((primary % 6 + 1))
     await "the replica has the keys" prints '^1$' cli node-$primary wait 1 1000
     lose node-$primary
-    await "a replica has taken over" has_keys $other -c
+    # Until the failover, the client is redirected to an address that does not answer.
+    await "a replica has taken over" has_keys $other -c -t 0.2
     await "it accepts writes" write_keys $other -c
     revive node-$primary
     await "the old primary is back" cluster_is_whole
