@@ -24,7 +24,7 @@ use crate::reservations::Reservations;
 use crate::rule::Rule;
 use crate::waiters::Waiters;
 use shoal_protocol::{ErrorReply, SlotRanges};
-use shoal_state_machine::Monotonic;
+use shoal_state_machine::{Monotonic, record_situation};
 use std::collections::BTreeMap;
 
 /// The time between two messages of a coordinator.
@@ -470,10 +470,11 @@ impl<W> Participant<W> {
     }
 
     /// Ends all waits, because this node does not lead its shard any more. Returns their connections.
+    /// Reservations stay until they expire, because only then their keys get free for other blocked clients.
     pub fn step_down(&mut self) -> Vec<Connection> {
+        record_situation("a primary steps down with a reserved element", || !self.reservations.is_empty());
         self.branches.clear();
         self.held.clear();
-        self.reservations = Reservations::default();
         self.has_room = false;
         std::mem::take(&mut self.waiters).wake_all()
     }

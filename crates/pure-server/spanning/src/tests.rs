@@ -194,6 +194,14 @@ fn a_reservation_keeps_a_slot_for_one_connection_and_expires() {
 }
 
 #[test]
+fn the_end_of_a_reservation_is_reported_after_a_demotion_too() {
+    let mut participant = Participant::<()>::default();
+    participant.reserve(Monotonic(0), 1, 5);
+    participant.step_down();
+    assert_eq!(participant.tick(Monotonic::from_ms(500)), [1]);
+}
+
+#[test]
 fn a_stall_of_the_participant_does_not_end_held_locks() {
     let mut participant = Participant::default();
     participant.tick(Monotonic(0));

@@ -151,6 +151,11 @@ fn the_marks_of_a_backup_do_not_hide_that_a_primary_has_restarted_with_old_files
     check_seed("a restarted primary outgrows the offset of its replica before it serves", 731_000_689);
 }
 
+#[test]
+fn a_primary_that_is_promoted_again_serves_the_workers_of_a_key_that_it_had_reserved() {
+    check_seed("a primary steps down with a reserved element", 731_002_571);
+}
+
 /// The successor returns with a directory from before its promotion, so it never serves again.
 #[test]
 fn a_primary_that_has_handed_over_replaces_its_failed_successor() {
