@@ -248,7 +248,8 @@ impl NodeModel {
         if self.view.is_none() || std::mem::replace(&mut self.has_told_slots, true) {
             return Vec::new();
         }
-        let loaded = NodeMessage::Loaded { slots_with_keys: Box::new(self.keys.slots()) };
+        let loaded =
+            NodeMessage::Loaded { slots_with_keys: Box::new(self.keys.slots()), offset: self.offset };
         self.last_status = None;
         self.status(now_us).into_iter().chain([loaded]).collect()
     }

@@ -162,6 +162,8 @@ pub enum NodeMessage {
     /// comes first.
     Loaded {
         slots_with_keys: Box<SlotSet>,
+        /// The replication offset of the files. The start itself can extend the stream.
+        offset: u64,
     },
     /// A client published a message. The state machine sends it to the other nodes.
     Published {

@@ -390,9 +390,9 @@ impl ClusterMachine {
                 }
                 self.health.record_status(state, status);
             }
-            NodeMessage::Loaded { slots_with_keys } => {
+            NodeMessage::Loaded { slots_with_keys, offset } => {
                 slots::check_loaded(state, &slots_with_keys);
-                self.health.record_loaded();
+                self.health.record_loaded(offset);
                 self.compare_with_replicas();
             }
             NodeMessage::Published { publication, sharded: false } => {

@@ -148,7 +148,7 @@ fn a_replaced_primary_leaves_its_last_slot_to_its_successor() {
 
 #[test]
 fn the_marks_of_a_backup_do_not_hide_that_a_primary_has_restarted_with_old_files() {
-    check_seed("a restarted primary outgrows the offset of its replica before it serves", 731_000_689);
+    check_seed("a mark is due at a restarted primary that may have old files", 731_000_689);
 }
 
 #[test]

@@ -141,8 +141,8 @@ impl Health {
         self.restart_check.add_to(contents)
     }
 
-    pub fn record_loaded(&mut self) {
-        self.restart_check.record_loaded(&self.status);
+    pub fn record_loaded(&mut self, offset: u64) {
+        self.restart_check.record_loaded(offset);
     }
 
     /// Records that this node follows another primary.

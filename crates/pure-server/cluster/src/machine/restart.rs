@@ -19,7 +19,7 @@ use crate::tables::Node;
 use crate::view::{NodeKey, RestartStage};
 use crate::{LogLevel, NodeFlags, NodeStatus, PrimaryLink};
 use shoal_replication::{Comparison, History};
-use shoal_state_machine::{Monotonic, record_situation};
+use shoal_state_machine::Monotonic;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
@@ -104,8 +104,8 @@ impl RestartCheck {
     }
 
     /// Records that the executor has loaded its files, and has reported its status since.
-    pub fn record_loaded(&mut self, status: &NodeStatus) {
-        self.loaded_offset = Some(status.replication_offset);
+    pub fn record_loaded(&mut self, offset: u64) {
+        self.loaded_offset = Some(offset);
     }
 
     /// Records that this node has replaced its primary.
@@ -180,7 +180,7 @@ impl RestartCheck {
     }
 
     /// The offset that other nodes compare with theirs. It is that of the files until a primary serves.
-    /// Its stream also grows before that, because keys expire, and a backup gets its marks.
+    /// Its stream can grow before that, for example when it deletes the keys of an interrupted import.
     pub fn offset_of_data(&self, status: &NodeStatus) -> u64 {
         let is_starting = self.stage == RestartStage::Comparing && !self.has_served;
         self.loaded_offset.filter(|_| is_starting).unwrap_or(status.replication_offset)
@@ -266,10 +266,8 @@ impl RestartCheck {
     /// another one.
     fn holds_more(&self, replica: &Node, copy: ReplicaCopy, own: &NodeStatus) -> bool {
         let offset = self.offset_of_data(own);
-        record_situation("a restarted primary outgrows the offset of its replica before it serves", || {
-            offset < replica.replication_offset && replica.replication_offset <= own.replication_offset
-        });
-        let of_primary = History::at_offset(offset, own.has_keys_of_shard);
+        let of_primary =
+            History::at_offset(offset, own.has_keys_of_shard || !self.has_served && self.has_had_keys);
         let has_offset = offset > 0;
         let has_own_stream = self.promoted_at.is_some_and(|promoted_at| offset >= promoted_at);
         match (History::at_offset(replica.replication_offset, true).compare(&of_primary), copy) {

@@ -101,7 +101,7 @@ impl Expiry {
             expire_own_keys(below);
             return is_round_done;
         }
-        if below.takes_copy() {
+        if below.takes_copy() || below.compares_with_replicas() {
             return is_round_done;
         }
         for database in 0..below.dataset.keys().database_count() {
@@ -271,6 +271,27 @@ mod tests {
         expire(&mut fixture);
         assert!(fixture.text("INFO stats").contains("expired_subkeys:302\r\n"));
         fixture.check("HLEN later", ":1");
+    }
+
+    #[test]
+    fn no_key_expires_while_a_restarted_primary_compares_its_data() {
+        use shoal_cluster::view::{NodeKey, RestartStage, SlotOwners};
+        use shoal_cluster::{ClusterView, MachineMessage};
+        let mut fixture = Fixture::with_configuration(&[("cluster-enabled", "yes")]);
+        let show = |fixture: &mut Fixture, restart| {
+            let mut owners = SlotOwners::none();
+            owners.set(shoal_protocol::slot::key_slot(b"short"), Some(NodeKey(0)));
+            let view = ClusterView { restart, ..crate::testing::cluster_view(1, owners) }.into();
+            let message = MachineMessage::View { view, view_actions: Vec::new() };
+            fixture.node.cluster_message(fixture.host.clock, &mut fixture.host, message);
+        };
+        show(&mut fixture, RestartStage::Settled);
+        fixture.check_all(&[("SET short v PX 10", "+OK")]);
+        for (restart, keys) in [(RestartStage::Comparing, 1), (RestartStage::Settled, 0)] {
+            show(&mut fixture, restart);
+            (0..5).for_each(|_| fixture.advance_ms(100));
+            assert_eq!(fixture.node.keyspace().len(), keys, "{restart:?}");
+        }
     }
 
     #[test]

@@ -49,6 +49,7 @@ use budget::Budget;
 use cold_reads::ColdReads;
 use pause::Pauses;
 use shoal_change_log::{ChangeLog, StreamLog};
+use shoal_cluster::view::RestartStage;
 use shoal_cluster::{ClusterView, NodeMessage};
 use shoal_config::{Durability, LogLevel, MaxmemoryPolicy};
 use shoal_formats::rdb::VERSION;
@@ -280,6 +281,12 @@ impl Base {
     /// Whether a tool copies the keys of another server, which decides when they expire or are evicted.
     pub fn takes_copy(&self) -> bool {
         self.core.config.import_mode || self.dataset.destination.is_closed()
+    }
+
+    /// Whether this primary has just started, and may have older data than a replica.
+    /// Its stream must not grow, because offsets decide that, even after a further restart.
+    pub fn compares_with_replicas(&self) -> bool {
+        self.view().is_some_and(|view| view.restart == RestartStage::Comparing)
     }
 
     /// Whether the data change only through the stream of another node.

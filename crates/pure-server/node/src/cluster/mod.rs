@@ -333,13 +333,14 @@ impl ClusterState {
         if !below.is_cluster() {
             return;
         }
+        let offset = below.stream().offset();
         self.resume_view_actions(below, persistence, replication);
         self.migrations.after_loading(below);
         let has_keys =
             |&slot: &u16| below.keys().slot_len(slot) > 0 && !self.migrations.imports.contains(slot);
         let slots = (0..SLOT_COUNT).filter(has_keys).collect();
         self.report_at_once(below, replication);
-        below.notify(NodeMessage::Loaded { slots_with_keys: Box::new(slots) });
+        below.notify(NodeMessage::Loaded { slots_with_keys: Box::new(slots), offset });
     }
 
     /// Continues after this primary was elected by its shard, or has lost that lead. A new leader resumes the

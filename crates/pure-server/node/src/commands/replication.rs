@@ -6,7 +6,6 @@ use crate::replication::{
     AofWait, FailoverOptions, FollowOutcome, NEVER_CONFIRMED, NO_AOF, Reason, Replica, Wait, WithoutKeys,
 };
 use shoal_cluster::ClusterView;
-use shoal_cluster::view::RestartStage;
 use shoal_protocol::Features;
 use shoal_protocol::number::parse_i64;
 use shoal_protocol::{Arguments, ErrorReply, Outcome, errors};
@@ -403,7 +402,7 @@ fn begin_synchronisation(context: &mut NodeContext<'_>, asked: Option<(&[u8], &[
             "NOMASTERLINK Can't SYNC while this node has no slots and knows no other node",
         ));
     }
-    if asked.is_some() && view.is_some_and(|view| view.restart == RestartStage::Comparing) {
+    if asked.is_some() && context.node.base.compares_with_replicas() {
         return Err(ErrorReply::new(
             "NOMASTERLINK Can't SYNC while a replica may have more data than this node",
         ));

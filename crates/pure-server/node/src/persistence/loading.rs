@@ -306,6 +306,8 @@ mod tests {
         fixture.node.cluster_data_loaded(fixture.host.clock, &mut fixture.host);
         assert_eq!(fixture.node.keyspace().len(), 0);
         let last = fixture.host.cluster_messages.last();
-        assert!(matches!(last, Some(NodeMessage::Loaded { slots_with_keys }) if slots_with_keys.is_empty()));
+        assert!(
+            matches!(last, Some(NodeMessage::Loaded { slots_with_keys, .. }) if slots_with_keys.is_empty())
+        );
     }
 }

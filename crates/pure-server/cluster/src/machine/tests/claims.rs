@@ -261,8 +261,10 @@ fn keys_of_other_nodes_are_deleted_after_an_election() {
             bench.failover(FailoverKind::Takeover);
             bench.restart();
         }
-        let outputs =
-            bench.tell(NodeMessage::Loaded { slots_with_keys: Box::new([0, SLOT].into_iter().collect()) });
+        let outputs = bench.tell(NodeMessage::Loaded {
+            slots_with_keys: Box::new([0, SLOT].into_iter().collect()),
+            offset: 0,
+        });
         assert_eq!(
             outputs.view_actions(),
             Vec::from_iter(elected.then(|| ViewAction::DropSlots { slots: only(SLOT) }))
@@ -276,7 +278,8 @@ fn a_replica_that_has_left_its_shard_deletes_its_keys_after_a_restart() {
     let mut bench = Bench::new(3);
     bench.command(ClusterCommand::LeaveShard);
     bench.restart();
-    let outputs = bench.tell(NodeMessage::Loaded { slots_with_keys: Box::new([0].into_iter().collect()) });
+    let outputs =
+        bench.tell(NodeMessage::Loaded { slots_with_keys: Box::new([0].into_iter().collect()), offset: 0 });
     assert_eq!(outputs.view_actions(), [ViewAction::DropSlots { slots: only(0) }]);
     assert!(bench.machine.state.slots().importing().is_empty());
 }

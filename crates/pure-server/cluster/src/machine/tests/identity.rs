@@ -91,7 +91,7 @@ fn a_primary_that_its_replica_doubts_does_not_serve_its_old_data() {
     let mut bench = Bench::start(ClusterConfig::default(), Some(&saved(0)));
     bench.machine.health = Health::new(&bench.machine.state, Some(&NodesConf { had_keys: true, ..saved(0) }));
     bench.tell(NodeMessage::Status(NodeStatus { has_keys_of_shard: true, ..just_cut_off(50) }));
-    bench.tell(NodeMessage::Loaded { slots_with_keys: Box::new(slots_of(0)) });
+    bench.tell(NodeMessage::Loaded { slots_with_keys: Box::new(slots_of(0)), offset: 0 });
     for _ in 0..20 {
         bench.receive(
             header(3),

@@ -4,13 +4,17 @@ use super::addresses::names_on;
 use super::*;
 use crate::messages::ReplicaCopy;
 
+fn loaded(offset: u64) -> NodeMessage {
+    NodeMessage::Loaded { slots_with_keys: Box::default(), offset }
+}
+
 /// A primary that has loaded its files.
 fn restarted(has_keys_of_shard: bool, replication_offset: u64) -> Bench {
     let mut bench = Bench::new(0);
     bench.machine.health = Health::new(&bench.machine.state, None);
     let status = NodeStatus { replication_offset, has_keys_of_shard, ..NodeStatus::default() };
     bench.tell(NodeMessage::Status(status));
-    bench.tell(NodeMessage::Loaded { slots_with_keys: Box::default() });
+    bench.tell(loaded(replication_offset));
     bench
 }
 
@@ -50,7 +54,6 @@ fn a_primary_that_has_lost_data_hands_over() {
     }
 }
 
-/// Expired keys and the marks of a backup extend the stream of a primary that does not serve yet.
 #[test]
 fn a_stream_that_has_grown_since_the_start_does_not_hide_old_files() {
     for (has_keys_of_shard, loaded_offset) in [(true, 99), (true, 0), (false, 0)] {
@@ -61,6 +64,14 @@ fn a_stream_that_has_grown_since_the_start_does_not_hide_old_files() {
         // The replica waits for this offset before it takes over.
         assert_eq!(bench.machine.header().replication_offset, loaded_offset);
     }
+}
+
+#[test]
+fn keys_that_have_expired_since_the_start_are_not_lost() {
+    let mut bench = restarted(true, 100);
+    bench.tell(NodeMessage::Status(NodeStatus { replication_offset: 300, ..NodeStatus::default() }));
+    assert!(!is_asked_after(&mut bench, ReplicaCopy::Stored));
+    assert_eq!(bench.machine.health.restart_stage(), RestartStage::Empty);
 }
 
 /// The replica has offset 100. Beyond the promotion at offset 50, its stream is another one.
@@ -78,7 +89,7 @@ fn the_offset_of_a_predecessor_counts_only_against_files_from_before_the_promoti
         bench.machine.health = Health::new(&bench.machine.state, Some(&saved));
         let status = NodeStatus { replication_offset, has_keys_of_shard: true, ..NodeStatus::default() };
         bench.tell(NodeMessage::Status(status));
-        bench.tell(NodeMessage::Loaded { slots_with_keys: Box::default() });
+        bench.tell(loaded(status.replication_offset));
         assert_eq!(is_asked_after(&mut bench, copy), hands_over, "{case:?}");
     }
 }
@@ -113,7 +124,7 @@ fn a_primary_asks_all_members_of_its_shard() {
         bench.machine.health = Health::new(&bench.machine.state, None);
         let status = NodeStatus { replication_offset: 99, has_keys_of_shard: true, ..NodeStatus::default() };
         bench.tell(NodeMessage::Status(status));
-        bench.tell(NodeMessage::Loaded { slots_with_keys: Box::default() });
+        bench.tell(loaded(status.replication_offset));
         assert!(is_asked_after(&mut bench, ReplicaCopy::Live), "{is_demoted}");
     }
 }
@@ -125,7 +136,7 @@ fn a_replaced_primary_has_a_live_copy() {
         [(true, 4321, 4321), (true, 4400, 4321), (false, 4400, 4400)]
     {
         let mut bench = Bench::new(0);
-        bench.tell(NodeMessage::Loaded { slots_with_keys: Box::default() });
+        bench.tell(loaded(0));
         if pauses {
             bench.pause();
         }
@@ -148,7 +159,7 @@ fn a_primary_that_has_lost_all_keys_waits_for_its_replica_or_the_operator() {
         let saved = NodesConf::parse(&saved).unwrap();
         let mut bench = Bench::new(0);
         bench.machine.health = Health::new(&bench.machine.state, saved.as_ref());
-        bench.tell(NodeMessage::Loaded { slots_with_keys: Box::default() });
+        bench.tell(loaded(0));
         bench.after(TIMEOUT_MS * 20);
         assert_eq!(bench.machine.health.restart_stage(), RestartStage::Comparing);
         decide(&mut bench);
@@ -162,7 +173,7 @@ fn a_primary_that_has_lost_all_keys_waits_for_the_primary_that_it_has_replaced()
     let mut bench = Bench::new(0);
     bench.pong(Header { primary: None, slots: SlotSet::empty().into(), ..header(3) });
     bench.machine.health = Health::new(&bench.machine.state, Some(&NodesConf { had_keys: true, ..saved(0) }));
-    bench.tell(NodeMessage::Loaded { slots_with_keys: Box::default() });
+    bench.tell(loaded(0));
     bench.after(TIMEOUT_MS * 20);
     assert_eq!(bench.machine.health.restart_stage(), RestartStage::Comparing);
     bench.open_links();
