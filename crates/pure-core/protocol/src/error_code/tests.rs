@@ -92,6 +92,7 @@ fn each_outage_that_keeps_a_script_from_starting_is_a_refusal() {
         ("-MASTERDOWN This former primary has not caught up with the new one.", true),
         ("-MASTERDOWN This member has damaged files, and has not caught up yet.", true),
         ("-MASTERDOWN No majority has confirmed the last writes of this replica.", true),
+        ("-LOADING The server is a replica that has no data of its primary yet", true),
         ("-CLUSTERDOWN says the script", false),
     ] {
         assert_eq!(super::is_script_refusal(reply.as_bytes()), expected, "{reply}");

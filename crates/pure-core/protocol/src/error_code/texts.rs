@@ -72,10 +72,11 @@ const MESSAGES: &[(Pattern, ErrorCode)] = &[
 ];
 
 /// Parts of the encoded replies with which servers refuse a script.
-const SCRIPT_REFUSALS: [&str; 13] = [
+const SCRIPT_REFUSALS: [&str; 14] = [
     "-TRYAGAIN Multiple keys request",
     "-TRYAGAIN The move of this key was interrupted",
     " is loading the dataset in memory",
+    "-LOADING The server is a replica that has no data",
     "-CLUSTERDOWN The cluster is down",
     "-CLUSTERDOWN Hash slot not served",
     "-CLUSTERDOWN This node lacks the shared settings",
