@@ -6,7 +6,6 @@ use crate::identity::{GRACE_MS, Standing};
 use crate::info::{Membership, Role};
 use crate::interface::Address;
 use crate::watch::is_due;
-use shoal_replication::Comparison;
 use shoal_state_machine::record_situation;
 use std::fmt;
 
@@ -17,32 +16,18 @@ const INFO_PERIODS: u64 = 3;
 /// A replica may have lost its link this many times `down-after-milliseconds` before the master went down.
 const LINK_DOWN_FACTOR: u64 = 10;
 
-/// No replica can be promoted.
+/// No replica can be promoted: each one with its reason.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum NoReplica {
-    /// Each replica with its reason.
-    Refused(Vec<(Address, String)>),
-    /// The best replica lacks writes of the master, which has the role of a replica and can take its own back.
-    OlderThanMaster(Address),
-}
-
-impl NoReplica {
-    fn because(server: &Server, reason: &str) -> Self {
-        Self::Refused(vec![(server.address.clone(), reason.to_owned())])
-    }
-}
+pub(crate) struct NoReplica(Vec<(Address, String)>);
 
 impl fmt::Display for NoReplica {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::OlderThanMaster(address) => write!(formatter, "{address} lacks writes that the master has"),
-            Self::Refused(reasons) if reasons.is_empty() => formatter.write_str("the master has no replicas"),
-            Self::Refused(reasons) => {
-                let texts: Vec<String> =
-                    reasons.iter().map(|(address, reason)| format!("{address} {reason}")).collect();
-                formatter.write_str(&texts.join("; "))
-            }
+        if self.0.is_empty() {
+            return formatter.write_str("the master has no replicas");
         }
+        let texts: Vec<String> =
+            self.0.iter().map(|(address, reason)| format!("{address} {reason}")).collect();
+        formatter.write_str(&texts.join("; "))
     }
 }
 
@@ -84,50 +69,26 @@ impl Group {
                 run_id,
             )
         };
-        let best = usable.iter().min_by_key(rank).ok_or(NoReplica::Refused(refused))?;
+        let best = usable.iter().min_by_key(rank).ok_or(NoReplica(refused))?;
         // A master that is down for its role or its data can still vote.
         let answers = |server: &&Server| self.answers(common, server);
         let voters = self.replicas.values().chain([&self.master]).filter(answers).count();
         if voters < best.sighting.report().membership.votes_needed {
-            return Err(NoReplica::because(best, "needs the votes of more members"));
+            return Err(NoReplica(vec![(
+                best.address.clone(),
+                "needs the votes of more members".to_owned(),
+            )]));
         }
-        if let Some(better) = self.awaited(common, best) {
-            return Err(NoReplica::because(better, "has newer data, and may return"));
+        match self.awaited(common, best) {
+            Some(better) => {
+                Err(NoReplica(vec![(better.address.clone(), "has newer data, and may return".to_owned())]))
+            }
+            None => Ok(best.address.clone()),
         }
-        if self.can_restore_master(common) && self.is_older_than_master(best) {
-            return Err(NoReplica::OlderThanMaster(best.address.clone()));
-        }
-        Ok(best.address.clone())
-    }
-
-    /// Whether the server at the master's address is a replica without a link that may be promoted.
-    /// A promoted server returns in this state if its command line makes it a replica.
-    pub fn can_restore_master(&self, common: &Common) -> bool {
-        let master = &self.master;
-        self.answers(common, master)
-            && master.role == Role::Replica
-            && !master.replica.is_link_up
-            && master.replica.priority > 0
-            && master.sighting.is_current()
-            && master.sighting.standing().has_data()
-    }
-
-    /// Whether a server lacks writes of the master. One that has branched from the master's present history,
-    /// and has written since, is its successor. Members of a durable shard compare their data in their election.
-    fn is_older_than_master(&self, server: &Server) -> bool {
-        let report = server.sighting.report();
-        let own = report.dataset.history();
-        let master = self.master.sighting.report();
-        let of_master = master.dataset.history();
-        let is_successor = self.continues_history(server) && own.compare(&of_master) != Comparison::Complete;
-        master.membership.votes_needed == 0
-            && master.dataset.has_keys
-            && of_master.compare(&own).lacks_writes()
-            && !is_successor
     }
 
     /// Whether the process answers. It can still be down for its role or its data.
-    fn answers(&self, common: &Common, server: &Server) -> bool {
+    pub fn answers(&self, common: &Common, server: &Server) -> bool {
         let link = common.links.get(server.link);
         link.is_some_and(|link| {
             link.is_up() && link.silent_ms(common.now.monotonic) <= self.settings.down_after_ms
@@ -233,6 +194,9 @@ impl Group {
             && !can_catch_up
         {
             return Some(reason.to_owned());
+        }
+        if self.can_restore_master(common) && self.is_older_than_master(server) {
+            return Some("lacks writes that the master has".to_owned());
         }
         let master_down_ms = self.master.down_since.map_or(0, |at| now.ms_since(at));
         let limit_ms =

@@ -4,7 +4,7 @@
 //! a chain. Shoal also keeps the beginning of the ID. Only there an unknown ID proves foreign data, because a
 //! chain can have unseen links.
 
-use crate::info::{Report, Role};
+use crate::info::{Dataset, Report, Role};
 use shoal_state_machine::Monotonic;
 
 /// The number of IDs that a group remembers. Those that no server has reported for the longest time are
@@ -68,6 +68,12 @@ impl DatasetIdentity {
     /// Records the report of a master whose data are those of the group.
     pub fn accept(&mut self, master: &Report) {
         self.accepted = Some(master.clone());
+    }
+
+    /// Whether these data are those of the last accepted master, or continue them.
+    pub fn has_last_history(&self, data: &Dataset) -> bool {
+        let last = self.accepted.as_ref().and_then(|master| master.dataset.id.as_ref());
+        last.is_some_and(|last| data.ids().any(|id| id == last))
     }
 
     /// Whether a server has known IDs, but certainly not the dataset of the last accepted master. The answer

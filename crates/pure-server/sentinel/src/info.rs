@@ -86,6 +86,11 @@ impl Dataset {
         self.history().common_end(&other.history()).is_some()
     }
 
+    /// The offset at which the last promotion or restart has found these data. Without one, their end.
+    pub(crate) fn inherited_offset(&self) -> u64 {
+        if self.previous_id.is_some() { self.previous_end.saturating_sub(1) } else { self.offset }
+    }
+
     pub(crate) fn history(&self) -> History {
         let parse = |id: &Option<String>| ReplicationId::parse(id.as_ref()?.as_bytes());
         let second = parse(&self.previous_id).map(|id| (id, self.previous_end));

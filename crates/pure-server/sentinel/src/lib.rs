@@ -29,6 +29,7 @@ mod machine;
 mod names;
 mod obstacles;
 mod report;
+mod restoration;
 mod saves;
 mod scripts;
 mod server;

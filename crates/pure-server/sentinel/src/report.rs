@@ -1,12 +1,11 @@
 //! Handles the reports of servers: new replicas, changed roles, and the progress of a failover.
 
-use crate::choice::NoReplica;
 use crate::common::Common;
 use crate::failover::Phase;
 use crate::group::{Group, Instance, Reconfiguration, Server};
 use crate::identity::Standing;
 use crate::info::{Report, Role};
-use crate::interface::{Address, Level};
+use crate::interface::Address;
 use crate::links::Asked;
 
 /// The maximum number of replicas of a group. Further ones are ignored.
@@ -75,7 +74,7 @@ impl Group {
             (Instance::Replica(address), Role::Master) => self.replica_is_master(common, address),
             (Instance::Replica(address), Role::Replica) => self.replica_follows(common, address),
             (Instance::Master, Role::Master) => self.master_confirmed(common),
-            (Instance::Master, Role::Replica) => self.master_is_replica(common),
+            (Instance::Master, Role::Replica) => self.restore_master_if_due(common),
             _ => {}
         }
     }
@@ -131,43 +130,6 @@ impl Group {
         for address in waiting.map(|server| server.address.clone()).collect::<Vec<_>>() {
             self.repair(common, &address);
         }
-    }
-
-    /// A replica with the newest data may be at the master's address: it has taken that address, or a promoted
-    /// server has restarted in its former role. It takes over there, so the configuration stays.
-    fn master_is_replica(&self, common: &mut Common) {
-        let has_lasted = self
-            .agreed_down_since
-            .is_some_and(|at| common.now.monotonic.ms_since(at) >= self.settings.down_after_ms);
-        if !has_lasted || self.failover.phase != Phase::None || !self.can_restore_master(common) {
-            return;
-        }
-        let data = match self.choose(common) {
-            Err(NoReplica::OlderThanMaster(_)) => "the newest data",
-            Err(NoReplica::Refused(_)) if self.master_lacks_source(common) => "the only copy",
-            _ => return,
-        };
-        if self.send_role(common, &Instance::Master, None) {
-            let address = &self.master.address;
-            let name = &self.name;
-            let text = format!("{address} is a replica with {data} of '{name}', and becomes its master");
-            common.log(Level::Warning, text);
-        }
-    }
-
-    /// Whether the replica at the master's address follows a server that it refuses, itself, or a failed member.
-    fn master_lacks_source(&self, common: &Common) -> bool {
-        let report = &self.master.replica;
-        let is_followed = |address: &Address| {
-            report
-                .master
-                .as_ref()
-                .is_some_and(|followed| common.names.is_same(followed, address) == Some(true))
-        };
-        let mut failed = self.replicas.values().filter(|server| server.down_since.is_some());
-        report.is_refusing
-            || is_followed(&self.master.address)
-            || failed.any(|server| is_followed(&server.address))
     }
 
     fn add_replicas(&mut self, common: &mut Common, addresses: Vec<Address>) {
@@ -252,13 +214,8 @@ impl Group {
         if self.failover.phase != Phase::None || self.master.down_since.is_some() {
             return false;
         }
-        let period_ms = common.timing.publish_period_ms;
-        let heard = self.peers.values().filter(|peer| {
-            peer.config_epoch == Some(self.config_epoch)
-                && now.ms_since(peer.heard_at) < period_ms.saturating_mul(HEARD_PERIODS)
-        });
-        let is_informed = heard.count() + 1 >= self.majority();
-        let return_ms = period_ms.saturating_mul(RETURN_PERIODS);
+        let is_informed = self.is_informed(common);
+        let return_ms = common.timing.publish_period_ms.saturating_mul(RETURN_PERIODS);
         if server.role == Role::Master {
             // A replica that another Sentinel has just promoted continues the history of the master.
             let is_returning =
@@ -274,6 +231,16 @@ impl Group {
         }
         follows(&server.address) == Some(true) && is_informed
             || now.ms_since(server.follows_since) >= self.settings.failover_timeout_ms
+    }
+
+    /// Whether a majority of the Sentinels has lately confirmed the present configuration.
+    pub fn is_informed(&self, common: &Common) -> bool {
+        let recent_ms = common.timing.publish_period_ms.saturating_mul(HEARD_PERIODS);
+        let heard = self.peers.values().filter(|peer| {
+            peer.config_epoch == Some(self.config_epoch)
+                && common.now.monotonic.ms_since(peer.heard_at) < recent_ms
+        });
+        heard.count() + 1 >= self.majority()
     }
 
     fn repair(&mut self, common: &mut Common, address: &Address) {

@@ -104,6 +104,14 @@ impl Group {
         self.0.command(SENTINELS[0], "SENTINEL FAILOVER group");
     }
 
+    /// Kills the first primary for this time, and waits until the second server has replaced it.
+    fn promote_second_server(&mut self, down_ms: u64) {
+        self.0.command(2, "CONFIG SET replica-priority 200\nCONFIG REWRITE");
+        self.stop(&[0], down_ms);
+        self.within(6000, |servers| named_primaries(servers) == [Some(1); 3]);
+        self.pass(2000);
+    }
+
     /// The unrelated server starts at once, because the start of the first node is due already.
     fn displace_primary(&mut self, for_ms: u64) {
         self.0.save(0);
@@ -158,10 +166,7 @@ fn restarts_that_no_sentinel_has_seen_do_not_make_a_primary_unrelated() {
 fn a_promoted_server_that_restarts_as_a_replica_keeps_its_place() {
     for away in [&[][..], &[0], &[0, 2]] {
         check(|group, _| {
-            group.0.command(2, "CONFIG SET replica-priority 200");
-            group.stop(&[0], 12_000);
-            group.within(6000, |servers| named_primaries(servers) == [Some(1); 3]);
-            group.pass(2000);
+            group.promote_second_server(12_000);
             group.stop(&[2], 4500);
             group.0.write(1, "SET count 7");
             group.cause(Fault::Kill, &SENTINELS, 11_000);
@@ -174,6 +179,57 @@ fn a_promoted_server_that_restarts_as_a_replica_keeps_its_place() {
             assert_eq!([0, 1, 2].map(|node| group.count_at(node)), [Some(7); 3], "{away:?}");
         });
     }
+}
+
+/// The first primary has followed the promoted server, or has another history. Its PINGs extend its stream.
+#[test]
+fn an_old_primary_with_a_longer_stream_does_not_replace_the_promoted_server() {
+    for has_followed in [true, false] {
+        let mut group = Group::new(0);
+        group.promote_second_server(if has_followed { 1000 } else { 4000 });
+        if has_followed {
+            group.within(15_000, is_healed);
+            group.stop(&[0], 2000);
+        }
+        group.stop(&[2], 2000);
+        group.0.write(1, "SET count 7");
+        group.cause(Fault::Kill, &SENTINELS, 20_000);
+        group.stop(&[1], 2000);
+        (0..3).for_each(|node| faults::restore_first_role(&mut group.0, node));
+        group.pass(3000);
+        group.0.command(0, "CONFIG SET repl-ping-replica-period 1");
+        group.pass(17_000);
+        group.within(60_000, is_healed);
+        assert_eq!([0, 1, 2].map(|node| group.count_at(node)), [Some(7); 3], "{has_followed}");
+    }
+}
+
+#[test]
+fn a_promoted_server_with_an_old_file_does_not_replace_the_data_of_a_replica() {
+    let mut group = Group::new(0);
+    group.promote_second_server(LONG_MS);
+    group.0.command(2, "CONFIG SET replica-priority 0");
+    group.0.save(1);
+    group.0.write(1, "SET count 7");
+    group.within(10_000, |servers| servers.cluster.digest(1) == servers.cluster.digest(2));
+    group.0.cause(Fault::Kill, &[1], STEP_US * 2);
+    faults::restore_first_role(&mut group.0, 1);
+    group.pass(25_000);
+    assert_eq!(group.count_at(2), Some(7));
+}
+
+#[test]
+fn a_sentinel_without_a_majority_restores_no_primary() {
+    let mut group = Group::new(0);
+    group.promote_second_server(LONG_MS);
+    group.0.command(SENTINELS[0], "SENTINEL SET group quorum 1");
+    group.cause(Fault::Kill, &SENTINELS[1..], LONG_MS);
+    group.stop(&[2], LONG_MS);
+    group.pass(5000);
+    group.stop(&[1], STEP_MS * 2);
+    faults::restore_first_role(&mut group.0, 1);
+    group.pass(20_000);
+    assert!(group.0.cluster.is_up(1) && !group.0.cluster.is_primary(1));
 }
 
 #[test]
