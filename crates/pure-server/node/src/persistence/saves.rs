@@ -9,6 +9,7 @@ use crate::snapshots::RunningSnapshot;
 use shoal_replication::{CHANGED_KEYS_AUX, ChangedKeys};
 use shoal_server_core::info::{Hundredths, Lines};
 use shoal_state_machine::{Monotonic, Now};
+use shoal_store::account::Booking;
 
 /// The minimum time from the start of a failed snapshot to the next attempt.
 const RETRY_AFTER_MS: u64 = 5000;
@@ -33,6 +34,8 @@ pub(crate) struct Saves {
     last_method: Option<&'static str>,
     /// The start time of the running background snapshot.
     running_since: Option<Monotonic>,
+    /// Its copy of the record of changed keys, which does not count for `maxmemory`.
+    record_booking: Option<Booking>,
     /// The number of changes that the running snapshot contains.
     changes_in_running: u64,
     /// The start time of the last background snapshot.
@@ -131,8 +134,11 @@ impl Saves {
         let mut context = aof.snapshot_context(below);
         context.options.store.rdb_version = version;
         let changed_keys = below.changes().changed_keys().map(ChangedKeys::encode);
+        let record_bytes = changed_keys.as_ref().map_or(0, Vec::len);
         context.options.aux.extend(changed_keys.map(|bytes| (CHANGED_KEYS_AUX, bytes)));
-        self.begin_with(below, target, &context)
+        self.begin_with(below, target, &context)?;
+        self.record_booking = Some(below.keys().snapshot_memory().book(record_bytes));
+        Ok(())
     }
 
     fn begin_with(
@@ -163,6 +169,7 @@ impl Saves {
         snapshot: RunningSnapshot,
         result: &Result<SnapshotReport, String>,
     ) {
+        self.record_booking = None;
         let since = self.running_since.take();
         self.last_duration_s = since.map(|since| below.now.monotonic.ms_since(since) / 1000);
         let method = self.running_method.take();
