@@ -57,7 +57,7 @@
 //! 21. A node with a disk tier ends by itself only if the files of that tier are damaged.
 //!
 //! A time is calm unless it lies between the first fault of an episode and 2 seconds after the cluster has settled.
-//! A full disk also counts until a failed save has been tried again.
+//! A full disk also counts until a failed save has been tried again, and a move key by key that lasts over 10 seconds.
 //! With `cluster-forwarding-split yes`, rules 11 and 13 and the order of messages do not hold.
 //!
 //! MIGRATE does not wait for replicas either. So a takeover while it runs may lose whole keys.

@@ -25,6 +25,8 @@ const HURRY_US: u64 = 150_000;
 const HURRY_MAX_US: u64 = 500_000;
 /// The pause after a failed save, as in Redis. A primary refuses writes until a save succeeds.
 const SAVE_RETRY_US: u64 = 5_000_000;
+/// A request across shards waits this long for a slot that moves key by key. Then it fails.
+const HOLD_LIMIT_US: u64 = 10_000_000;
 
 pub(super) struct World {
     seed: u64,
@@ -292,6 +294,8 @@ impl World {
             self.spans.excuse(&self.cluster);
             self.search.excuse(&mut self.operator, &mut self.cluster, &layout, self.settled_us)?;
         }
+        let moves_keys =
+            matches!(moved, Some(Move { step: Step::MoveKeys { .. } | Step::OpenSlot { .. }, .. }));
         let migration = moved.as_ref().map(|moved| (moved.slot, moved.to));
         let owners = self.layout.owners.iter().map(|(&slot, &shard)| (slot, shard)).chain(migration);
         let slots: BTreeSet<u16> =
@@ -307,7 +311,9 @@ impl World {
             self.rounds.record_takeover(slot);
         }
         (self.layout, self.settled_us) = (layout, settled_us);
-        if let Some(at_us) = episode.first_fault_us().or((!shards.is_empty()).then_some(0)) {
+        let has_long_move = moves_keys && settled_us.saturating_sub(begin_us) > HOLD_LIMIT_US;
+        let first_fault_us = if has_long_move { Some(0) } else { episode.first_fault_us() };
+        if let Some(at_us) = first_fault_us.or((!shards.is_empty()).then_some(0)) {
             let can_fail_saves = episode.fills_disk() && self.plan.settings.storage == Storage::Snapshots;
             let end_us = if can_fail_saves { settled_us + SAVE_RETRY_US } else { settled_us };
             self.rounds.disturb(begin_us + at_us, end_us);
