@@ -70,7 +70,7 @@ impl Evidence<'_> {
         if is_unchanged && !later.is_some_and(|version| version.is_linked) {
             return Some(Finding::Lost { outdated: later });
         }
-        // A key that only the later data have may simply be new.
-        lost.map(|_| Finding::Conflict)
+        // A key that only the later data have may simply be new, unless a lost write names it.
+        (lost.is_some() || self.lost_writes.is_some()).then_some(Finding::Conflict)
     }
 }

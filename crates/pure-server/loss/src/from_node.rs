@@ -54,6 +54,7 @@ pub fn recover_from_node(keeper: &mut dyn Keeper, mut recovery: Recovery<'_>) ->
     let head = list.head(keeper)?;
     // The checksum is at the end of the file, and no damaged value may reach a primary.
     visit_keys(keeper, recovery.options(), &mut |_, _, _| Ok(()))?;
+    recovery.learn_changes(head.lineage.as_ref())?;
     let uncompared = if head.is_compared { None } else { Some(Uncompared::of(&head, &mut recovery)?) };
     let mut record = if head.is_compared { list.next_record(keeper)? } else { KeyRecord::End };
     visit_keys(keeper, recovery.options(), &mut |keeper, number, entry| {

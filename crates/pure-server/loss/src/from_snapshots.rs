@@ -51,6 +51,7 @@ pub fn recover_from_snapshots(
     let options = recovery.options();
     let slots = &head.slots;
     let uncompared = Uncompared::of(head, &mut recovery)?;
+    recovery.learn_changes(head.lineage.as_ref())?;
     let each_key = |file: &dyn Snapshot, slots: &SlotRanges, visit: &mut Visitor<'_>| {
         visit_keys(file, SavedKeys::new(options.build()), slots, visit)
     };

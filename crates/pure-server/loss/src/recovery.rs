@@ -7,8 +7,9 @@ use crate::evidence::{Finding, Version};
 use shoal_formats::dump_payload;
 use shoal_protocol::SlotRanges;
 use shoal_protocol::glob::{self, Case};
+use shoal_protocol::slot::key_slot;
 use shoal_protocol::value::Value;
-use shoal_replication::Lineage;
+use shoal_replication::{ChangedKeys, Lineage};
 use shoal_store::digest::Digest;
 use shoal_store::snapshot::{BuildOptions, dump, read_value};
 use shoal_store::table::Item as _;
@@ -43,6 +44,12 @@ pub trait Primaries {
     /// # Errors
     /// A primary cannot be reached.
     fn lineages(&mut self) -> Result<Vec<(SlotRanges, Lineage)>, String>;
+
+    /// The slots of each primary that still records its changed keys, and that record.
+    ///
+    /// # Errors
+    /// A primary cannot be reached.
+    fn changed_keys(&mut self) -> Result<Vec<(SlotRanges, ChangedKeys)>, String>;
 
     /// Comes before each batch of writes, which needs about this much memory.
     ///
@@ -133,6 +140,8 @@ pub struct Recovery<'a> {
     primaries: &'a mut dyn Primaries,
     options: &'a Options,
     listener: Listener<'a>,
+    /// The keys that have changed since the loss, for the slots whose primary knows them.
+    changes: Vec<(SlotRanges, ChangedKeys)>,
     database: u64,
     batch: Vec<Candidate>,
     batch_bytes: usize,
@@ -200,7 +209,16 @@ impl Tally {
 impl<'a> Recovery<'a> {
     pub fn new(primaries: &'a mut dyn Primaries, options: &'a Options, listener: Listener<'a>) -> Self {
         let tally = Tally::default();
-        Self { primaries, options, listener, database: 0, batch: Vec::new(), batch_bytes: 0, tally }
+        Self {
+            primaries,
+            options,
+            listener,
+            changes: Vec::new(),
+            database: 0,
+            batch: Vec::new(),
+            batch_bytes: 0,
+            tally,
+        }
     }
 
     pub(crate) fn options(&self) -> &'a Options {
@@ -209,6 +227,20 @@ impl<'a> Recovery<'a> {
 
     pub(crate) fn lineages(&mut self) -> Result<Vec<(SlotRanges, Lineage)>, String> {
         self.primaries.lineages()
+    }
+
+    /// Asks the primaries which keys have changed since the loss of the data with this lineage. Values do not
+    /// show that for a key that has its outdated value again.
+    pub(crate) fn learn_changes(&mut self, lost: Option<&Lineage>) -> Result<(), String> {
+        let Some(lost) = lost else { return Ok(()) };
+        for (slots, changed) in self.primaries.changed_keys()? {
+            // A primary that has started empty names no keys. Only such a one needs its own lineage here.
+            if changed.needs_keys() {
+                let preceded = changed.preceded_slots(lost, &Lineage::default());
+                self.changes.push((slots.intersection(&preceded), changed));
+            }
+        }
+        Ok(())
     }
 
     /// Takes a key of the last copy. One that has expired matters only if an outdated value has outlived it.
@@ -300,7 +332,10 @@ impl<'a> Recovery<'a> {
         let Options { progress, conflicts, patterns, .. } = self.options;
         let matches = |pattern: &String| glob::matches(pattern.as_bytes(), &candidate.key, Case::Sensitive);
         let is_untouched = *progress == Progress::Open || *progress == Progress::Begun && present.is_some();
+        let slot = key_slot(&candidate.key);
+        let mut records = self.changes.iter().filter(|(slots, _)| slots.contains(slot));
         let is_outdated = is_untouched
+            && records.all(|(_, changed)| changed.is_unchanged(&candidate.key, present.is_some()))
             && matches!(candidate.finding, Finding::Lost { outdated } if Version::is_same(outdated, present));
         let is_requested =
             *conflicts == Conflicts::Replace || *conflicts == Conflicts::AddMissing && present.is_none();

@@ -5,7 +5,7 @@ use crate::node::Parts;
 use crate::persistence::key_list_name;
 use shoal_protocol::loss::{LastCopy, Loss, LossId};
 use shoal_protocol::{Arguments, ErrorReply, Outcome, errors};
-use shoal_replication::Permit;
+use shoal_replication::{ChangedKeys, Permit};
 use shoal_server_core::info::one_line;
 
 /// The maximum size of a reply to LOSS READ.
@@ -22,6 +22,7 @@ pub(super) fn command(context: &mut NodeContext<'_>, mut arguments: Arguments<'_
     match (arguments.take()?.to_ascii_uppercase().as_slice(), arguments.remaining()) {
         (b"READ", 3) => read(context, arguments),
         (b"PROGRESS", 1) => progress(context, parse_id(arguments.take()?)?),
+        (b"CHANGED", 0) => changed(context),
         (b"REFILL", 0) => refill(context),
         (b"BEGUN", 1) => begun(context, parse_id(arguments.take()?)?),
         (b"RECOVERED", 2) => recovered(context, arguments),
@@ -60,6 +61,16 @@ fn progress(context: &mut NodeContext<'_>, id: LossId) -> Outcome {
     let Parts { below, persistence, .. } = &mut context.parts();
     let progress = persistence.set_aside.list.progress(below, id).ok_or(NO_SUCH_LOSS)?;
     context.reply().simple(progress.word());
+    Ok(())
+}
+
+/// Replies with the record of the keys that have changed since a restart or a promotion, or with null.
+fn changed(context: &mut NodeContext<'_>) -> Outcome {
+    let record = context.node.base.changes().changed_keys().map(ChangedKeys::encode);
+    match record {
+        Some(bytes) => context.reply().bulk(&bytes),
+        None => context.reply().null(),
+    }
     Ok(())
 }
 

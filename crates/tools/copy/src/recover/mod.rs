@@ -19,7 +19,9 @@ use shoal_backup::recover::BackupLosses;
 use shoal_backup::{Storage, StorageOptions};
 use shoal_loss::{KeyListHead, Options, Progress, Recovery, head_at_node, recover_from_node};
 use shoal_manager::Operator;
+use shoal_protocol::SlotRanges;
 use shoal_protocol::loss::{LastCopy, Loss, LossId};
+use shoal_replication::ChangedKeys;
 use shoal_source::{ErrorKind, Outcome, fail};
 use shoal_store::StoreOptions;
 use std::cmp::Reverse;
@@ -87,6 +89,8 @@ struct Run<'a> {
     /// The side with the lists, and the one that gets the keys.
     lists: Side,
     primaries: Side,
+    /// See [`Receivers::changed_keys`].
+    changed_keys: Vec<(SlotRanges, ChangedKeys)>,
 }
 
 /// # Errors
@@ -109,7 +113,7 @@ pub fn run(
     }
     let mut all = choose(options, found.losses)?;
     let primaries = Side::of_primaries(options.into.as_ref().unwrap_or(&options.servers).clone());
-    let mut run = Run { options, operator, report, lists, primaries };
+    let mut run = Run { options, operator, report, lists, primaries, changed_keys: Vec::new() };
     if all.len() > 1 && !options.dismisses {
         for pending in &mut all {
             pending.head = run.head_of(pending);
@@ -302,7 +306,11 @@ impl Run<'_> {
             self.options.for_keys(known.into_iter().flatten().max().unwrap_or(Progress::Open), &facts);
         let mut listener = |fate, database, key: &[u8]| (self.report)(Report::Key { fate, database, key });
         let record = || record_beginning(self.options, node, backup, loss.id);
-        let mut receivers = Receivers { side: &mut self.primaries, record_beginning: Some(Box::new(record)) };
+        let mut receivers = Receivers {
+            side: &mut self.primaries,
+            changed_keys: &mut self.changed_keys,
+            record_beginning: Some(Box::new(record)),
+        };
         let recovery = Recovery::new(&mut receivers, &options, &mut listener);
         match (backup, listed) {
             (Some(backup), _) => backup.recover(self.operator, loss.id, facts.may_evict, recovery),

@@ -10,7 +10,7 @@ use shoal_protocol::info::{info_field, numbered_fields, property};
 use shoal_protocol::loss::{Loss, LossId};
 use shoal_protocol::value::Value;
 use shoal_protocol::{ErrorCode, SlotRanges};
-use shoal_replication::{Lineage, ReplicationId};
+use shoal_replication::{ChangedKeys, Lineage, ReplicationId};
 use shoal_source::{Error, ErrorKind, Outcome, fail, time};
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
@@ -52,6 +52,8 @@ pub(super) struct ListedAt<'a> {
 /// The primaries that get the keys.
 pub(super) struct Receivers<'a> {
     pub side: &'a mut Side,
+    /// The first write of a run ends the records of all primaries, so they are kept for its further losses.
+    pub changed_keys: &'a mut Vec<(SlotRanges, ChangedKeys)>,
     /// Runs before the first write, so that it also counts if the recovery is interrupted.
     pub record_beginning: Option<Box<dyn FnOnce() -> Outcome + 'a>>,
 }
@@ -222,6 +224,14 @@ impl Primaries for Receivers<'_> {
         Ok(infos.into_iter().filter_map(of_shard).collect())
     }
 
+    fn changed_keys(&mut self) -> Result<Vec<(SlotRanges, ChangedKeys)>, String> {
+        let present = ask_for_changed_keys(self.side).map_err(|error| error.to_string())?;
+        if !present.is_empty() {
+            *self.changed_keys = present;
+        }
+        Ok(self.changed_keys.clone())
+    }
+
     fn prepare_writes(&mut self, memory_bytes: u64) -> Result<(), String> {
         self.try_prepare_writes(memory_bytes).map_err(|error| error.to_string())
     }
@@ -266,6 +276,19 @@ fn ask_primaries(side: &mut Side, section: &str) -> Outcome<Vec<(Shard, String)>
             Ok((shard.clone(), side.at(&shard, |link| Ok(link.client.text(&["INFO", section])?))?))
         };
         shards.into_iter().map(ask).collect()
+    })
+}
+
+/// Other programs refuse the command, and have no such record.
+fn ask_for_changed_keys(side: &mut Side) -> Outcome<Vec<(SlotRanges, ChangedKeys)>> {
+    side.persist(|side| {
+        let mut records = Vec::new();
+        for shard in side.serving() {
+            let reply = side.at(&shard, |link| Ok(link.client.call(&["LOSS", "CHANGED"])?))?;
+            let record = reply.as_bytes().and_then(ChangedKeys::decode);
+            records.extend(record.map(|record| (shard.slots.unwrap_or_else(SlotRanges::all), record)));
+        }
+        Ok(records)
     })
 }
 

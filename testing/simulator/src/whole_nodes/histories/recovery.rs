@@ -11,7 +11,7 @@ use shoal_protocol::info::info_field;
 use shoal_protocol::loss::LossId;
 use shoal_protocol::slot::key_slot;
 use shoal_protocol::value::Value;
-use shoal_replication::Lineage;
+use shoal_replication::{ChangedKeys, Lineage};
 use shoal_source::Error;
 use shoal_store::{Hasher, StoreOptions};
 use std::cell::RefCell;
@@ -110,6 +110,18 @@ impl Primaries for Links<'_, '_> {
             Ok((slots.clone(), lineage.ok_or_else(|| format!("n{node} shows no lineage"))?))
         };
         self.primaries.iter().map(of_primary).collect()
+    }
+
+    fn changed_keys(&mut self) -> Result<Vec<(SlotRanges, ChangedKeys)>, String> {
+        let Source { cluster, operator, .. } = &mut **self.source.borrow_mut();
+        let mut records = Vec::new();
+        for (node, slots) in self.primaries {
+            let reply =
+                operator.insist(cluster, |operator, cluster| operator.ask(cluster, *node, "LOSS CHANGED"))?;
+            records
+                .extend(reply.as_bytes().and_then(ChangedKeys::decode).map(|record| (slots.clone(), record)));
+        }
+        Ok(records)
     }
 }
 

@@ -165,15 +165,15 @@ impl Comparison {
             if evidence.may_be_affected(key)
                 && !remembered.contains(&name_digest(database, key))
                 && self.plan.head.slots.contains(key_slot(key))
-                && let Some(outdated) = Version::of(entry, below.now.unix_ms())
-                && evidence.judge(key, None, Some(outdated)).is_some()
+                && let Some(present) = Version::of(entry, below.now.unix_ms())
+                && let Some(finding) = evidence.judge(key, None, Some(present))
             {
-                deleted.push((key.to_vec(), outdated));
+                let is_conflict = finding == Finding::Conflict || self.plan.may_have_flush;
+                deleted.push((key.to_vec(), (!is_conflict).then_some(present)));
             }
         });
         self.cursor = if next == 0 { (index + 1, 0) } else { (index, next) };
         for (key, outdated) in deleted {
-            let outdated = (!self.plan.may_have_flush).then_some(outdated);
             self.add(key_slot(&key), &KeyRecord::Deleted { database, key, outdated });
         }
         true

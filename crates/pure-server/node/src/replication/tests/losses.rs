@@ -8,7 +8,7 @@ use shoal_loss::{
 use shoal_protocol::SlotRanges;
 use shoal_protocol::loss::{LastCopy, LossId};
 use shoal_protocol::value::Value;
-use shoal_replication::Lineage;
+use shoal_replication::{ChangedKeys, Lineage};
 use shoal_store::Hasher;
 use std::cell::RefCell;
 
@@ -45,6 +45,12 @@ impl Primaries for Reached<'_> {
     fn lineages(&mut self) -> Result<Vec<(SlotRanges, Lineage)>, String> {
         let lineage = self.net.borrow_mut().node(self.index).node.base.stream().recorded_lineage();
         Ok(vec![(SlotRanges::all(), lineage)])
+    }
+
+    fn changed_keys(&mut self) -> Result<Vec<(SlotRanges, ChangedKeys)>, String> {
+        let reply = call(self.net.borrow_mut().node(self.index), &["LOSS", "CHANGED"])?;
+        let record = reply.as_bytes().and_then(ChangedKeys::decode);
+        Ok(Vec::from_iter(record.map(|record| (SlotRanges::all(), record))))
     }
 }
 
@@ -146,6 +152,36 @@ fn a_former_primary_saves_only_the_keys_of_its_last_writes() {
         Tally { restored: 1, conflicts: 1, ..Tally::default() }
     );
     net.check(1, "MGET a b other", r#"["1", "newer", "newer"]"#);
+}
+
+#[test]
+fn a_key_that_has_its_outdated_value_again_is_a_conflict() {
+    let mut net = pair(&[]);
+    run_all(&mut net, 0, &["MSET flag off deleted 0 untouched 0"]);
+    net.check(1, "REPLICAOF NO ONE", "+OK");
+    run_all(&mut net, 0, &["MSET flag on job 1 untouched 1", "DEL deleted"]);
+    net.follow(0, 1);
+    net.pass_s(1);
+    run_all(&mut net, 1, &["MSET flag maybe job 2", "SET flag off", "DEL job deleted", "SET deleted 0"]);
+    assert_eq!(
+        recover(&mut net, 0, 1, Conflicts::Keep),
+        Tally { restored: 1, conflicts: 2, missing: 1, ..Tally::default() }
+    );
+    net.check(1, "MGET flag job deleted untouched", r#"["off", nil, "0", "1"]"#);
+}
+
+#[test]
+fn a_lost_deletion_of_a_key_with_a_newer_write_is_a_conflict() {
+    let mut net = pair(&[]);
+    run_all(&mut net, 0, &["HSET cart old 1", "SET other 0"]);
+    net.check(1, "REPLICAOF NO ONE", "+OK");
+    run_all(&mut net, 0, &["DEL cart"]);
+    run_all(&mut net, 1, &["HSET cart new 1", "SET fresh 1"]);
+    net.follow(0, 1);
+    net.pass_s(1);
+    assert_eq!(Vec::from_iter(net.node(0).losses().iter().map(|loss| loss.keys)), [1]);
+    assert_eq!(recover(&mut net, 0, 1, Conflicts::Keep), Tally { conflicts: 1, ..Tally::default() });
+    net.check(1, "HLEN cart", ":2");
 }
 
 #[test]
