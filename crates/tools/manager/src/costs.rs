@@ -97,8 +97,9 @@ pub(crate) fn require_room(cluster: &mut Cluster, transfer: &Transfer) -> Outcom
     Ok(())
 }
 
-/// The room of a server below its `maxmemory` and in its disk tier, from INFO memory. `None` without a limit, and
-/// with compression. Such a server can still make room, and refuses the first key that does not fit.
+/// The room of a server below its `maxmemory` and in its disk tier, from INFO memory.
+/// `None` without a limit, and with compression. Such a server can still make room, and refuses the first key
+/// that does not fit.
 fn room_bytes(info: &str) -> Option<u64> {
     let bytes = |name| u64::try_from(info_number(info, name)).unwrap_or(0);
     let has_limit = bytes("maxmemory") > 0 && bytes("compression_enabled") != 1;

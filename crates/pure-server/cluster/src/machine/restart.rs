@@ -183,7 +183,10 @@ impl RestartCheck {
     /// Its stream can grow before that, for example when it deletes the keys of an interrupted import.
     pub fn offset_of_data(&self, status: &NodeStatus) -> u64 {
         let is_starting = self.stage == RestartStage::Comparing && !self.has_served;
-        self.loaded_offset.filter(|_| is_starting).unwrap_or(status.replication_offset)
+        match self.loaded_offset {
+            Some(offset) if is_starting => offset,
+            _ => status.replication_offset,
+        }
     }
 
     /// Updates the stage.
