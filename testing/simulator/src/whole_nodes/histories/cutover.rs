@@ -354,7 +354,9 @@ impl Steps for Attempt<'_> {
 
     /// Some pauses end at once.
     fn pause(&mut self, _fence: &Fence) -> Result<u64, String> {
-        self.has_writers = self.source.rng().chance(1, 4);
+        // A cutover rightly gives up if writes pass its pause, so the last attempt has none.
+        let is_troubled = self.may_fail || self.obstacle.is_some();
+        self.has_writers = self.source.rng().chance(1, 4) && is_troubled;
         self.step("pause", |_| Ok(0))
     }
 
