@@ -36,7 +36,8 @@ impl Sample {
         Self {
             replies: Replies::of(info, cluster_info, cluster_nodes),
             refusals: keys.iter().map(|key| node.refusal_of_write(now, key)).collect(),
-            is_synchronized: node.is_synchronized(),
+            // The writes judge a primary. One without slots may lack its members.
+            is_synchronized: !node.is_replica() || node.is_synchronized(),
         }
     }
 }
