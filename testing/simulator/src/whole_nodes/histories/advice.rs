@@ -17,6 +17,8 @@ pub(super) struct Advice {
     deletions: Vec<KeyDeletion>,
     /// The missing writes to the keys that a recovery has listed as conflicts.
     in_conflict: Writes,
+    /// The writes that single backups have brought back. No list shows it if they are lost again before the next one.
+    unwatched: Writes,
 }
 
 /// A confirmed DEL. A fault can lose it like any other write.
@@ -70,9 +72,13 @@ impl Advice {
         losses.sort_by_key(|(_, loss)| Reverse(loss.since_unix_s));
         let Ok(mut served) = source.served() else { return Ok(()) };
         let mut lost = std::mem::take(&mut source.set_aside);
-        lost.extend(backups.lost_writes(&served));
+        lost.extend(&backups.lost_writes(&served) - &self.unwatched);
         for (node, loss) in &losses {
-            served = self.recover(source, memory, *node, loss, &served)?;
+            let after = self.recover(source, memory, *node, loss, &served)?;
+            if node.is_none() && !backups.follows() {
+                self.unwatched.extend(&after - &served);
+            }
+            served = after;
         }
         lost = &(&(&lost - &served) - &source.flushed) - &self.in_conflict;
         lost.retain(|write| source.cluster.clients.history.confirmed(*write).is_some());

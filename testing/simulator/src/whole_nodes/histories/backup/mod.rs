@@ -109,6 +109,10 @@ impl Backups {
         Err(format!("the newest backup and the source differ in the writes {differences:?}"))
     }
 
+    pub fn follows(&self) -> bool {
+        self.follows
+    }
+
     /// The reason for a state that is set aside, or a loss that `shoal backup list` shows.
     pub fn complaint(&self) -> Option<String> {
         let memory = &self.machine.borrow().memory;
