@@ -24,7 +24,7 @@ mod string;
 pub mod timeout;
 
 pub use generic::cluster_scan::{ServedSlots, cluster_scan};
-pub use generic::restore::restore_within;
+pub use generic::restore::{Room, restore_within};
 pub use stream::idempotence::expire_records;
 
 use crate::context::{Change, Edited, Editor, KeyContext};

@@ -276,11 +276,13 @@ impl Eviction {
     }
 
     /// The memory that moved keys can take without causing an eviction. `None` if this node evicts nothing.
+    /// Compression and the disk tier first try to free `wanted_bytes`.
     pub fn room_bytes(
         &mut self,
         below: &mut Below<'_>,
         housekeeping: &Housekeeping,
         mut own: Own<'_>,
+        wanted_bytes: u64,
     ) -> Option<usize> {
         let limit = below.core.config.maxmemory_bytes;
         if limit == 0 || policy_of(below.core.config.maxmemory_policy).is_none() || below.is_replica() {
@@ -290,7 +292,9 @@ impl Eviction {
         below.base.core.measure_clients(below.now, own.as_mut());
         // The caller would refuse a key before the limit is reached, where compression begins otherwise.
         let usable_bytes = limit - limit / RESERVE_SHARE;
-        self.reliever.relieve(below, housekeeping, usable_bytes - limit / RESERVE_SHARE, Extent::Whole);
+        if let Some(target_bytes) = usable_bytes.checked_sub(wanted_bytes + limit / RESERVE_SHARE) {
+            self.reliever.relieve(below, housekeeping, target_bytes, Extent::Whole);
+        }
         usize::try_from(usable_bytes.saturating_sub(housekeeping.apparent_bytes(below))).ok()
     }
 

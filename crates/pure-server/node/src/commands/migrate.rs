@@ -22,7 +22,7 @@ use shoal_protocol::value::{Value, encode_request};
 use shoal_protocol::{Arguments, CommandId, ErrorCode, ErrorReply, Outcome, OwnedRequest, Request, errors};
 use shoal_server_core::{ClientKind, Close, LINK_NAME, Session};
 use shoal_store::Expiring as _;
-use shoal_store::commands::restore_within;
+use shoal_store::commands::{Room, restore_within};
 use shoal_store::context::{Change, StoreOptions};
 use shoal_store::snapshot::dump;
 use shoal_store::{KeyContext, Value as StoredValue};
@@ -171,15 +171,27 @@ pub(super) fn restore_asking(context: &mut NodeContext<'_>, arguments: Arguments
         }
         fences.raise(slot, session.id);
     }
-    let room_bytes = if is_from_client && context.node.base.config().maxmemory_bytes > 0 {
-        let housekeeping = context.node.housekeeping();
-        let own = (context.handle, &mut *context.session);
-        let below = &mut context.node.base.below(context.now, context.host);
-        context.node.eviction.room_bytes(below, &housekeeping, Some(own))
-    } else {
-        None
-    };
-    context.with_store(|store| restore_within(store, arguments, room_bytes))
+    let is_limited = is_from_client && context.node.base.config().maxmemory_bytes > 0;
+    let mut room = if is_limited { make_room(context, 0) } else { None };
+    let outcome = context.with_store(|store| restore_within(store, arguments, room.as_mut()));
+    // Only now the size is known. Compression or the disk tier may free that much.
+    match room.and_then(|room| room.wanted_bytes) {
+        Some(wanted_bytes) if context.keys().has_relief() => {
+            let mut room = make_room(context, wanted_bytes);
+            context.with_store(|store| restore_within(store, arguments, room.as_mut()))
+        }
+        _ => outcome,
+    }
+}
+
+/// Returns `None` if this node evicts nothing.
+fn make_room(context: &mut NodeContext<'_>, wanted_bytes: usize) -> Option<Room> {
+    let housekeeping = context.node.housekeeping();
+    let own = (context.handle, &mut *context.session);
+    let below = &mut context.node.base.below(context.now, context.host);
+    let free_bytes =
+        context.node.eviction.room_bytes(below, &housekeeping, Some(own), wanted_bytes as u64)?;
+    Some(Room { free_bytes, wanted_bytes: None })
 }
 
 /// The further keys that must move to another node of the cluster.

@@ -5,6 +5,7 @@ use crate::support::lines::{self, Forwarded};
 use crate::support::{Kind, LATER, Server, Setup, wait_for};
 use shoal_harness::cluster::{Cluster, key_of};
 use shoal_harness::connection::text_of;
+use shoal_protocol::value::encode_request;
 use shoal_state_machine::Rng;
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -141,6 +142,23 @@ fn data_beyond_the_memory_move_with_their_slots() {
         });
     }
     assert_whole(&target, "a slot move");
+}
+
+#[test]
+fn a_full_cache_makes_room_in_its_tier_for_a_large_moved_key() {
+    let server = Server::shoal(&format!("{LINES}\nmaxmemory-policy allkeys-lru"));
+    let large = "x".repeat(400 << 10);
+    let mut connection = server.connect();
+    assert_eq!(connection.text(&["SET", "large", &large]), "OK");
+    let payload = connection.call(&["DUMP", "large"]).as_bytes().unwrap().to_vec();
+    assert_eq!(connection.text(&["DEL", "large"]), "1");
+    fill(&server);
+    let mut request = Vec::new();
+    encode_request(&[b"RESTORE-ASKING".as_slice(), b"large", b"0", &payload], &mut request);
+    connection.send_raw(&request);
+    assert_eq!(text_of(&connection.read()), "OK");
+    assert!(connection.text(&["GET", "large"]) == large);
+    assert_eq!(number(&server, "evicted_keys"), 0);
 }
 
 #[test]

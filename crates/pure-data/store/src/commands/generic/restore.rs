@@ -17,6 +17,14 @@ const BAD_FORMAT: ErrorReply = ErrorReply::new("ERR Bad data format");
 const NO_ROOM: ErrorReply =
     ErrorReply::new("OOM The moved key does not fit into 'maxmemory'. Raise it, and continue the move");
 
+/// The memory for a key that MIGRATE sends.
+#[derive(Clone, Copy, Debug)]
+pub struct Room {
+    pub free_bytes: usize,
+    /// The need of a key that did not fit.
+    pub wanted_bytes: Option<usize>,
+}
+
 #[derive(Default)]
 struct Options {
     replace: bool,
@@ -49,14 +57,14 @@ pub(crate) fn restore(context: &mut KeyContext<'_, '_>, arguments: Arguments<'_>
     restore_within(context, arguments, None)
 }
 
-/// Runs RESTORE, unless the keys would grow by more than `room_bytes`.
+/// Runs RESTORE, unless the keys would grow by more than the free bytes of `room`.
 ///
 /// # Errors
 /// Those of RESTORE, or the key does not fit.
 pub fn restore_within(
     context: &mut KeyContext<'_, '_>,
     mut arguments: Arguments<'_>,
-    room_bytes: Option<usize>,
+    room: Option<&mut Room>,
 ) -> Outcome {
     let key = arguments.take()?;
     let ttl = arguments.take()?;
@@ -102,10 +110,12 @@ pub fn restore_within(
         context.reply.ok();
         return Ok(());
     }
-    if let Some(room_bytes) = room_bytes {
+    if let Some(room) = room {
         let freed_bytes = before.map_or(0, |found| context.database().entry(found).size_bytes(0));
         let factor = context.database().indexing().map_or(1, |indexing| indexing.memory_factor(&entry));
-        if entry.size_bytes(0).saturating_sub(freed_bytes) * factor > room_bytes {
+        let wanted_bytes = entry.size_bytes(0).saturating_sub(freed_bytes) * factor;
+        if wanted_bytes > room.free_bytes {
+            room.wanted_bytes = Some(wanted_bytes);
             return Err(NO_ROOM);
         }
     }
