@@ -10,6 +10,7 @@ use serde_json::{Map, Value};
 use shoal_client::wait_for;
 use shoal_harness::{Kind, Outcome};
 use shoal_state_machine::Rng;
+use std::ops::Range;
 use std::path::Path;
 use std::time::Duration;
 
@@ -27,6 +28,7 @@ const COLLECTION_KEYS: u64 = 200_000;
 const CACHE_LIMIT: &str = "32mb";
 const SKEWED_READS: u64 = 3_000_000;
 const COLD_READS: u64 = 100_000;
+const TURNS: u64 = 20;
 
 type Request = Vec<Vec<u8>>;
 /// Gives the arguments of the command that creates the key with this number.
@@ -126,34 +128,51 @@ fn measure_memory(binary: &str, set: &Records) -> Outcome<Vec<Row>> {
 /// Both workloads begin when all values are compressed.
 fn measure_reads(binary: &str, set: &Records) -> Outcome<[Row; 2]> {
     let share = |number: u64| Rng::new(number).below(1 << 32) as f64 / (1_u64 << 32) as f64;
-    let figures = of_each_kind(|kind| {
-        let server = start(kind, binary, &[])?;
-        send(&server, set.count(), |number| set.set(number))?;
-        settle(&server)?;
+    let servers = of_each_kind(|kind| start(kind, binary, &[]))?;
+    for server in &servers {
+        send(server, set.count(), |number| set.set(number))?;
+    }
+    servers.iter().try_for_each(settle)?;
+    let cold = cpu_us_in_turns(&servers, COLD_READS, |server, numbers| {
         let mut client = connect(server.port)?;
-        let began = server.cpu();
-        for number in 0..COLD_READS {
+        for number in numbers {
             client.run(&["GET", &key((share(number) * set.count() as f64) as u64)])?;
         }
-        let between = server.cpu();
-        // Zipf's distribution with the exponent 1. One request in ten is a write.
-        send(&server, SKEWED_READS, |number| {
-            let rank = (set.count() as f64).powf(share(number)) as u64 - 1;
-            if number % 10 == 0 { set.set(rank) } else { words(["GET", &key(rank)]) }
-        })?;
-        let cost_us = |cpu: Duration, requests: u64| cpu.as_secs_f64() * 1e6 / requests as f64;
-        Ok([
-            cost_us(between.saturating_sub(began), COLD_READS),
-            cost_us(server.cpu().saturating_sub(between), SKEWED_READS),
-        ])
+        Ok(())
+    })?;
+    // Zipf's distribution with the exponent 1. One request in ten is a write.
+    let request = |number| {
+        let rank = (set.count() as f64).powf(share(number)) as u64 - 1;
+        if number % 10 == 0 { set.set(rank) } else { words(["GET", &key(rank)]) }
+    };
+    let skewed = cpu_us_in_turns(&servers, SKEWED_READS, |server, numbers| {
+        server.named(load(server.port, numbers, request).map_err(String::from))
     })?;
     let cases =
         [("uniform reads of cold values", COLD_READ_RATIO), ("a skewed workload with pipelines", 1.0)];
     Ok([0, 1].map(|index| {
-        let [ours, theirs @ ..] = figures.map(|costs| costs[index]);
+        let [ours, theirs @ ..] = [cold, skewed][index];
         let (name, ratio) = cases[index];
         Row::against(format!("CPU with compression, {name}"), "µs", ours, theirs, ratio)
     }))
+}
+
+/// The CPU time of each server for one request. The servers take turns, so that a change of the machine's speed hits
+/// all of them. The time between its turns counts for a server too, because it may compress then.
+fn cpu_us_in_turns(
+    servers: &[Server; 3],
+    requests: u64,
+    run: impl Fn(&Server, Range<u64>) -> Outcome<()>,
+) -> Outcome<[f64; 3]> {
+    let began = servers.each_ref().map(Server::cpu);
+    for turn in 0..TURNS {
+        let numbers = requests * turn / TURNS..requests * (turn + 1) / TURNS;
+        servers.iter().try_for_each(|server| run(server, numbers.clone()))?;
+    }
+    let cost_us = |index: usize| {
+        servers[index].cpu().saturating_sub(began[index]).as_secs_f64() * 1e6 / requests as f64
+    };
+    Ok(std::array::from_fn(cost_us))
 }
 
 /// Random bytes cannot be compressed, so the setting should cost nothing. The rounds alternate.
