@@ -61,7 +61,7 @@ pub fn run(options: Options) -> Outcome<()> {
     let is_chosen = |name: &str| (only.is_empty() || is_in(&only, name)) && !is_in(&skip, name);
     let began = Instant::now();
     let mut verdicts = Vec::new();
-    if is_chosen(TOOLS) {
+    if is_chosen(TOOLS) || may_install {
         let installed = std::thread::scope(|scope| {
             // The installation leaves a processor idle. The step of the long tests reports a failed build.
             if is_chosen(LONG) {
