@@ -92,8 +92,8 @@ impl Carrier {
         }
     }
 
-    /// Asks the participants to tolerate this much silence, because a slow script can keep this node from
-    /// sending. Call it before the first message.
+    /// Asks the participants to tolerate this much silence, because a long computation can keep this node
+    /// from sending. Call it before the first message.
     pub fn allow_silence(&mut self, silence_ms: u64) {
         self.extension_ms = silence_ms;
     }

@@ -532,7 +532,7 @@ impl Job {
         let below = &mut node.below();
         let now = below.now.monotonic;
         below.stats_mut().span_retries += 1;
-        // A slow Lua function may have kept this node silent for so long that the participants gave up.
+        // A long computation may have kept this node silent for so long that the participants gave up.
         // The next attempt asks them for more time, which older releases do not allow.
         let asks_for_more_time = all_keep_order(below.base) && self.precautions.expect_stall(run.stall_ms);
         if asks_for_more_time {

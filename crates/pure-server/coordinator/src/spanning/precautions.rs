@@ -30,7 +30,7 @@ impl Precautions {
         !std::mem::replace(&mut self.expects_partners, true)
     }
 
-    /// `stall_ms` is the time for which one function of Lua has kept this node from sending.
+    /// `stall_ms` is the time for which one computation has kept this node from sending.
     pub fn expect_stall(&mut self, stall_ms: u64) -> bool {
         let is_new = stall_ms > self.silence_ms;
         if is_new {

@@ -53,7 +53,8 @@ pub(super) struct Run {
     pub began_at: Monotonic,
     /// The time at which `advance` must run again, unless a reply arrives earlier.
     pub wake_at: Monotonic,
-    /// The longest time for which a script has kept this node from sending, in one function of Lua's library.
+    /// The longest time for which one computation has kept this node from sending, such as a large SORT or a
+    /// function of Lua's library.
     pub stall_ms: u64,
     /// The index of the running program.
     current: usize,
@@ -213,7 +214,7 @@ impl Run {
         loop {
             let has_next = self.current + 1 < self.programs.len();
             let program = &mut self.programs[self.current];
-            let began_us = program.has_scripts().then(|| node.below().host.stopwatch_us());
+            let began_us = node.below().host.stopwatch_us();
             let want = program.advance(
                 node,
                 &mut tools.interpreters,
@@ -221,7 +222,7 @@ impl Run {
                 is_locked.then_some(&self.slots),
             );
             let mut below = node.below();
-            let stall_ms = began_us.map_or(0, |us| below.host.stopwatch_us().saturating_sub(us) / 1000);
+            let stall_ms = below.host.stopwatch_us().saturating_sub(began_us) / 1000;
             if stall_ms > ALIVE_MS {
                 self.stall_ms = self.stall_ms.max(stall_ms);
             }

@@ -6,7 +6,7 @@ use crate::support::{Connection, LATER, field, wait_for};
 use shoal_protocol::value::encode_request;
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 fn requests(lines: &[&str]) -> Vec<Vec<String>> {
     lines.iter().map(|line| line.split(' ').map(str::to_owned).collect()).collect()
@@ -716,6 +716,32 @@ fn a_script_survives_a_long_function_of_the_library() {
         table.sort({1, 2}, function() local began = os.clock(); while os.clock() - began < 2 do end end)
         return redis.call('mset', KEYS[1], 1, KEYS[2], 1)";
     assert_eq!(nodes.connect(0).text(&["EVAL", script, "2", &a, &b]), "OK");
+}
+
+#[test]
+fn a_sort_survives_a_long_computation() {
+    /// The other nodes wait for a silent coordinator for 1.5 s.
+    const SORT_TIME: Duration = Duration::from_secs(2);
+    const SAMPLE_ELEMENTS: usize = 200;
+    let nodes = Nodes::start(3, "cluster-node-timeout 20000");
+    let owner = nodes.cluster.owner("{t}");
+    assert_ne!(owner, nodes.cluster.owner("{b}"));
+    let mut client = nodes.connect((owner + 1) % 3);
+    // SORT reads this long number once for each element.
+    let weight = "0".repeat(200_000);
+    assert_eq!(client.text(&["MSET", "{t}k", &weight, "{b}k", &weight]), "OK");
+    let push =
+        |count: usize| nodes.cluster.nodes[owner].call(&[vec!["RPUSH", "{t}"], vec!["k"; count]].concat());
+    let sort_by = |pattern| ["SORT_RO", "{t}", "BY", pattern, "LIMIT", "0", "1"];
+    push(SAMPLE_ELEMENTS);
+    let time_of_sample = |_| {
+        let began = Instant::now();
+        assert_eq!(nodes.cluster.nodes[owner].call(&sort_by("{t}*")), "k");
+        began.elapsed()
+    };
+    let sample_time = (0..10).map(time_of_sample).min().unwrap();
+    push(SAMPLE_ELEMENTS * SORT_TIME.div_duration_f64(sample_time).ceil() as usize);
+    assert_eq!(client.text(&sort_by("{b}*")), "k");
 }
 
 #[test]
