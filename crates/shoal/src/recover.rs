@@ -188,7 +188,7 @@ impl Printer<'_> {
             Report::Begins { .. } => self.listed = [0; 2],
             Report::Key { fate: Fate::Equal | Fate::LeftOut, .. } => return,
             Report::Key { fate, .. } => {
-                let listed = &mut self.listed[usize::from(matches!(fate, Fate::Conflict | Fate::Missing))];
+                let listed = &mut self.listed[usize::from(is_conflict(*fate))];
                 *listed += 1;
                 if *listed > self.limit {
                     return;
@@ -209,7 +209,8 @@ impl Printer<'_> {
             }
             Report::Key { fate, database, key } => {
                 let place = if *database == 0 { String::new() } else { format!(" in database {database}") };
-                vec![format!("    {:<9} {}{place}", word_of(*fate), quote(key))]
+                let mark = if fate.is_overridden() { " (a conflict)" } else { "" };
+                vec![format!("    {:<9} {}{place}{mark}", word_of(*fate), quote(key))]
             }
             Report::Recovered(tally) => self.results(tally),
             Report::Dismissed if self.is_dry_run => vec!["  It would be dismissed.".to_owned()],
@@ -220,11 +221,21 @@ impl Printer<'_> {
     }
 
     fn results(&self, tally: &Tally) -> Vec<String> {
-        let [restores, deletes] =
-            if self.is_dry_run { ["Would bring back", "Would delete"] } else { ["Brought back", "Deleted"] };
+        let [restores, deletes, is] = if self.is_dry_run {
+            ["Would bring back", "Would delete", "would be"]
+        } else {
+            ["Brought back", "Deleted", "is"]
+        };
         let keys = |count| count_text(count, "key");
         let counted = [
             (tally.deleted, format!("{deletes} {} that lost writes had deleted.", keys(tally.deleted))),
+            (
+                tally.overridden,
+                format!(
+                    "Conflicts among these changes: {}. Any newer write to them {is} undone.",
+                    keys(tally.overridden)
+                ),
+            ),
             (tally.equal, format!("Already right: {}.", keys(tally.equal))),
             (tally.left_out, format!("Left out by --match: {}.", keys(tally.left_out))),
             (
@@ -265,10 +276,14 @@ fn heading(loss: &Loss, node: Option<&str>) -> String {
     format!("Loss {} since {since}: {}, {place}.", loss.id, count_text(loss.keys, "key"))
 }
 
+fn is_conflict(fate: Fate) -> bool {
+    matches!(fate, Fate::Conflict | Fate::Missing) || fate.is_overridden()
+}
+
 fn word_of(fate: Fate) -> &'static str {
     match fate {
-        Fate::Restored => "restore",
-        Fate::Deleted => "delete",
+        Fate::Restored | Fate::RestoredOnRequest => "restore",
+        Fate::Deleted | Fate::DeletedOnRequest => "delete",
         Fate::Equal => "equal",
         Fate::Conflict => "conflict",
         Fate::Missing => "missing",
@@ -293,8 +308,12 @@ fn add_to_json(losses: &mut Vec<Json>, report: &Report<'_>) {
     match report {
         Report::Begins { .. } => {}
         Report::Key { fate, database, key } => {
-            let mut object =
-                json!({"action": word_of(*fate), "database": database, "key": String::from_utf8_lossy(key)});
+            let mut object = json!({
+                "action": word_of(*fate),
+                "conflict": is_conflict(*fate),
+                "database": database,
+                "key": String::from_utf8_lossy(key),
+            });
             // The text of such a name is not exact.
             if str::from_utf8(key).is_err() {
                 object["hex"] = String::from_iter(key.iter().map(|byte| format!("{byte:02x}"))).into();
@@ -304,6 +323,7 @@ fn add_to_json(losses: &mut Vec<Json>, report: &Report<'_>) {
         Report::Recovered(Tally {
             restored,
             deleted,
+            overridden,
             equal,
             conflicts,
             missing,
@@ -313,6 +333,7 @@ fn add_to_json(losses: &mut Vec<Json>, report: &Report<'_>) {
             loss["result"] = json!({
                 "restored": restored,
                 "deleted": deleted,
+                "overridden": overridden,
                 "equal": equal,
                 "conflicts": conflicts,
                 "missing": missing,

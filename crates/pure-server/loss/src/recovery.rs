@@ -110,6 +110,10 @@ pub enum Fate {
     Restored,
     /// A lost write had deleted it.
     Deleted,
+    /// It is a conflict, and gets its lost value because the user has asked for that.
+    RestoredOnRequest,
+    /// It is a conflict, and is deleted again because the user has asked for that.
+    DeletedOnRequest,
     /// It has the lost value already.
     Equal,
     /// It keeps its present value.
@@ -125,6 +129,8 @@ pub enum Fate {
 pub struct Tally {
     pub restored: u64,
     pub deleted: u64,
+    /// The conflicts among the restored and the deleted keys.
+    pub overridden: u64,
     pub equal: u64,
     pub conflicts: u64,
     pub missing: u64,
@@ -188,6 +194,17 @@ impl Progress {
     }
 }
 
+impl Fate {
+    /// Whether the key is a conflict that the user's choice changes.
+    pub fn is_overridden(self) -> bool {
+        matches!(self, Self::RestoredOnRequest | Self::DeletedOnRequest)
+    }
+
+    fn is_change(self) -> bool {
+        matches!(self, Self::Restored | Self::Deleted) || self.is_overridden()
+    }
+}
+
 impl Tally {
     /// Whether each affected key has its lost value now.
     pub fn is_complete(&self) -> bool {
@@ -195,9 +212,10 @@ impl Tally {
     }
 
     fn count(&mut self, fate: Fate) {
+        self.overridden += u64::from(fate.is_overridden());
         *match fate {
-            Fate::Restored => &mut self.restored,
-            Fate::Deleted => &mut self.deleted,
+            Fate::Restored | Fate::RestoredOnRequest => &mut self.restored,
+            Fate::Deleted | Fate::DeletedOnRequest => &mut self.deleted,
             Fate::Equal => &mut self.equal,
             Fate::Conflict => &mut self.conflicts,
             Fate::Missing => &mut self.missing,
@@ -302,7 +320,7 @@ impl<'a> Recovery<'a> {
         let mut written = Vec::new();
         for (present, candidate) in self.read(&candidates)?.into_iter().zip(candidates) {
             let fate = self.decide(&candidate, present.version);
-            if self.options.is_dry_run || !matches!(fate, Fate::Restored | Fate::Deleted) {
+            if self.options.is_dry_run || !fate.is_change() {
                 self.report(fate, &candidate.key);
                 continue;
             }
@@ -343,8 +361,10 @@ impl<'a> Recovery<'a> {
             Fate::Equal
         } else if !patterns.is_empty() && !patterns.iter().any(matches) {
             Fate::LeftOut
-        } else if is_outdated || is_requested {
+        } else if is_outdated {
             if candidate.lost.is_some() { Fate::Restored } else { Fate::Deleted }
+        } else if is_requested {
+            if candidate.lost.is_some() { Fate::RestoredOnRequest } else { Fate::DeletedOnRequest }
         } else if present.is_none() {
             Fate::Missing
         } else {

@@ -29,12 +29,20 @@ fn check_recovery(target: &Target, server: &Server, recover: &str) {
     let counts =
         ["restored", "deleted", "conflicts", "missing"].map(|name| &plan["losses"][0]["result"][name]);
     assert_eq!(counts, [2, 1, 2, 1], "{plan:#}");
+    let replacement = target.run(&format!("{recover} --dry-run --replace"));
+    for text in ["\"lost\"\n", "\"early\" (a conflict)\n", "Conflicts among these changes: 3 keys."] {
+        assert!(replacement.contains(text), "{replacement}");
+    }
+    let addition = target.try_run(&format!("{recover} --dry-run --add-missing --json")).unwrap_err();
+    let addition: Json = serde_json::from_str(&addition[addition.find('{').unwrap()..]).unwrap();
+    assert_eq!(addition["losses"][0]["result"]["overridden"], 1, "{addition:#}");
     assert_eq!(call(server, ALL), "0\n0\n0\n2\n2\n\n2");
 
     target.refuse(recover, "conflict  \"early\"");
     assert_eq!(call(server, ALL), "0\n1\n\n2\n2\n\n2");
     assert_eq!(call(server, "SELECT 2; PEXPIRETIME timed"), "4000000000000");
     target.refuse(&format!("status {}", server.address()), "only conflicts");
+    target.refuse(&format!("status {}", server.address()), "--add-missing");
 
     call(server, "SELECT 2; DEL timed");
     target.refuse(recover, "Brought back 0 keys");

@@ -116,7 +116,8 @@ fn a_recovery_undoes_no_write_since_a_restart_from_an_old_file() {
         let all = "MGET same lost deleted early late gone untouched fresh";
         net.check(0, all, r#"["0", "1", nil, "2", "2", nil, "2", "2"]"#);
         net.check(0, "LRANGE new 0 -1", r#"["a", "b"]"#);
-        assert!(recover(&mut net, 1, 0, Conflicts::Replace).is_complete());
+        let tally = recover(&mut net, 1, 0, Conflicts::Replace);
+        assert_eq!(tally, Tally { restored: 3, overridden: 3, equal: 3, ..Tally::default() });
         net.check(0, all, r#"["0", "1", nil, "1", "1", "1", "2", "2"]"#);
     }
 }
