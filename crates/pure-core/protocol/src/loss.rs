@@ -16,6 +16,8 @@ pub const LOSS_FIELD: &str = "loss";
 /// A text with more ranges of slots has the narrowest gaps closed, so it names some unaffected slots too.
 const RANGES_MAX: usize = 16;
 const REASON_MAX_CHARACTERS: usize = 500;
+/// The first sentence of the reason after such a recovery.
+const ONLY_CONFLICTS: &str = "A recovery has left only conflicts.";
 
 /// Writes that clients may have had confirmed, and that the served data lack.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -54,6 +56,16 @@ impl Loss {
     /// The unresolved losses in a reply to INFO. Entries that cannot be parsed are left out.
     pub fn all_in(info: &str) -> Vec<Self> {
         numbered_fields(info, LOSS_FIELD).filter_map(|(_, text)| Self::parse(text)).collect()
+    }
+
+    /// Whether a recovery has brought back all keys that are no conflicts.
+    pub fn has_only_conflicts(&self) -> bool {
+        self.reason.starts_with(ONLY_CONFLICTS)
+    }
+
+    /// See [`Self::has_only_conflicts`].
+    pub fn note_only_conflicts(&mut self) {
+        self.reason = format!("{ONLY_CONFLICTS} {}", self.reason);
     }
 
     /// The reason as a value in a list of INFO.

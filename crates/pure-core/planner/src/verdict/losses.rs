@@ -46,6 +46,11 @@ pub(super) fn remark(layout: &Layout, node: &Node, loss: &Loss) -> Remark {
         format!(
             "`shoal recover {address} --into {source} --dry-run` lists the keys that differ at the source. {dismissal}"
         )
+    } else if loss.has_only_conflicts() {
+        format!(
+            "`shoal recover {address} --dry-run` lists these keys. Its options --add-missing and --replace give them \
+             their lost values, which can undo newer writes. {dismissal}"
+        )
     } else {
         format!(
             "`shoal recover {address} --dry-run` shows what is missing, and `shoal recover {address}` brings it back \
@@ -103,6 +108,16 @@ mod tests {
             assert_eq!(verdict.headline(), "All nodes work, but a loss of data is unresolved.");
             assert!(!verdict.is_all_well());
         }
+    }
+
+    #[test]
+    fn no_second_recovery_is_advised_for_conflicts() {
+        let mut layout = with_loss("file,location=kept.rdb");
+        let advice = |layout: &Layout| Verdict::of(layout).alarm().unwrap().advice.clone();
+        assert!(advice(&layout).contains("brings it back"));
+        facts_of(&mut layout.nodes[1]).losses[0].note_only_conflicts();
+        let advice = advice(&layout);
+        assert!(!advice.contains("brings it back") && advice.contains("--replace"), "{advice}");
     }
 
     #[test]

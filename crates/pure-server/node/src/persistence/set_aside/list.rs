@@ -139,7 +139,7 @@ impl LossList {
         let entries = self.entries(below);
         let Some(entry) = entries.iter_mut().find(|entry| entry.loss.id == id) else { return false };
         if conflicts > 0 && entry.progress != Progress::Conflicts {
-            entry.loss.reason = format!("A recovery has left only conflicts. {}", entry.loss.reason);
+            entry.loss.note_only_conflicts();
         }
         entry.loss.keys = conflicts;
         entry.progress = if conflicts > 0 { Progress::Conflicts } else { Progress::Resolved };
