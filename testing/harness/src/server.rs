@@ -5,6 +5,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus, Output, Stdio};
+use std::time::Duration;
 
 use tempfile::TempDir;
 
@@ -19,6 +20,8 @@ const IO_THREADS_VARIABLE: &str = "SHOAL_TEST_IO_THREADS";
 const TLS_PORT: &str = "{tls-port}";
 /// The time limit for one call of an external client, in seconds.
 const CLIENT_TIMEOUT_S: &str = "60";
+/// A start includes the load of the data. That takes seconds of CPU time, which the other tests share.
+const START_LIMIT: Duration = Duration::from_secs(180);
 
 /// The options for the start of a server.
 #[derive(Clone, Debug)]
@@ -146,7 +149,7 @@ impl Server {
     pub fn start(&mut self) {
         self.spawn();
         let mut process = self.process.take().unwrap();
-        succeed(process.wait_until("the server answers", SOON, || self.is_answering()));
+        succeed(process.wait_until("the server answers", START_LIMIT, || self.is_answering()));
         self.process = Some(process);
     }
 

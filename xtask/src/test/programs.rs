@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-/// The number of ignored tests that run at a time. They share the machine with the other steps.
+/// The number of long or ignored tests that run at a time. Many of them keep a processor busy, so more would
+/// only make each one slower.
 const THREADS: &str = "8";
 
 /// The tests of one build.
@@ -42,7 +43,9 @@ impl Tests {
             let list =
                 process::output(Self::Quick.command()?.args(["--test", "end_to_end", "--", "--list"]))?;
             let names = list.lines().filter_map(|line| line.strip_suffix(": test"));
-            cargo.args(["--", "--exact"]).args(names.flat_map(|name| ["--skip", name]));
+            cargo
+                .args(["--", "--test-threads", THREADS, "--exact"])
+                .args(names.flat_map(|name| ["--skip", name]));
         }
         // The usual error would show the whole command.
         let status = cargo.status().map_err(|error| format!("cargo: {error}"))?;
