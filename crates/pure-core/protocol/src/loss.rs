@@ -58,7 +58,7 @@ impl Loss {
         numbered_fields(info, LOSS_FIELD).filter_map(|(_, text)| Self::parse(text)).collect()
     }
 
-    /// Whether a recovery has brought back all keys that are no conflicts.
+    /// Whether a recovery has brought back all keys except the conflicts.
     pub fn has_only_conflicts(&self) -> bool {
         self.reason.starts_with(ONLY_CONFLICTS)
     }
