@@ -221,10 +221,10 @@ impl Printer<'_> {
     }
 
     fn results(&self, tally: &Tally) -> Vec<String> {
-        let [restores, deletes, is] = if self.is_dry_run {
-            ["Would bring back", "Would delete", "would be"]
+        let [restores, deletes, undone] = if self.is_dry_run {
+            ["Would bring back", "Would delete", "would be undone"]
         } else {
-            ["Brought back", "Deleted", "is"]
+            ["Brought back", "Deleted", "is undone"]
         };
         let keys = |count| count_text(count, "key");
         let counted = [
@@ -232,7 +232,7 @@ impl Printer<'_> {
             (
                 tally.overridden,
                 format!(
-                    "Conflicts among these changes: {}. Any newer write to them {is} undone.",
+                    "Conflicts among these changes: {}. Any newer write to them {undone}.",
                     keys(tally.overridden)
                 ),
             ),

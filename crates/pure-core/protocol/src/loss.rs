@@ -16,7 +16,7 @@ pub const LOSS_FIELD: &str = "loss";
 /// A text with more ranges of slots has the narrowest gaps closed, so it names some unaffected slots too.
 const RANGES_MAX: usize = 16;
 const REASON_MAX_CHARACTERS: usize = 500;
-/// The first sentence of the reason after such a recovery.
+/// The first sentence of the reason after a recovery that has not resolved the loss.
 const ONLY_CONFLICTS: &str = "A recovery has left only conflicts.";
 
 /// Writes that clients may have had confirmed, and that the served data lack.
